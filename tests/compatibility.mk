@@ -6,7 +6,7 @@
 release-check:
 	tests/release/run $(ARGS)
 
-# Rolling upgrades under load from each release, or only from the commit FROM, to BIN or a debug build.
+# Upgrades under load from each release, or only from the commit FROM, to BIN or a debug build.
 upgrade-test:
 	$(WITH_BIN) FROM='$(FROM)' tests/upgrade/run $(ARGS)
 

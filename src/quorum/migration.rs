@@ -246,3 +246,34 @@ impl Inner {
         reached.map(drop).map_err(|_| Error::ShutDown)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::security::{
+        AclBinding, AclOperation, AclPermission, PatternType, ResourceType, SecurityRecord,
+    };
+    use crate::metadata::test_support::apply;
+    use crate::metadata::{FORMAT_FEATURE, MetadataRecord};
+
+    #[test]
+    fn an_acl_that_would_gain_an_effect_holds_the_migration_up() {
+        let mut image = MetadataImage::default();
+        image.features.insert(FORMAT_FEATURE.to_owned(), 7);
+        for (principal, waits) in [("User:alice", false), ("Group:staff", true)] {
+            let acl = AclBinding {
+                resource_type: ResourceType::Topic,
+                resource_name: "t".to_owned(),
+                pattern_type: PatternType::Literal,
+                principal: principal.to_owned(),
+                host: "*".to_owned(),
+                operation: AclOperation::Read,
+                permission: AclPermission::Allow,
+            };
+            apply(&mut image, vec![MetadataRecord::Security(SecurityRecord::Acl(acl))]);
+            let obstacle = obstacle(&image, Older::None);
+            assert_eq!(obstacle.is_some(), waits);
+            assert!(obstacle.is_none_or(|it| it.starts_with("the ACLs of Group:staff have no")));
+        }
+    }
+}

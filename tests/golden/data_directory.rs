@@ -16,20 +16,23 @@ fn identity_version(golden: &GoldenNode) -> u8 {
 async fn a_level_1_directory_opens_whole_before_and_after_finalizing() -> Result<(), Error> {
     let mut golden = GoldenNode::of("level-1");
     golden.assert_fsck_is_clean();
+    assert_eq!(identity_version(&golden), 1);
+    assert!(golden.check_config().contains("level 1, which is too old for a rolling upgrade"));
     golden.start().await;
+    assert_eq!(identity_version(&golden), 8, "a level-1 binary must refuse the directory");
     let client = &Client::connect(&[&golden.address]).await?;
     seed::check(client).await?;
     // The topic is in the snapshot, and this value is in the log after it.
     let topic = client.admin().describe_topic(seed::TRANSACTIONAL).await?;
     assert_eq!(topic.configs["max.message.bytes"], "2020020");
-    assert_eq!(identity_version(&golden), 1);
 
     let finalized = New.run(&golden.address, "cluster upgrade finalize");
-    assert_eq!(finalized, "finalized format level 8 (was 1)\n");
+    assert_eq!(finalized, "finalized format level 9 (was 8)\n");
     golden.stop().await;
-    assert_eq!(identity_version(&golden), 8, "a level-1 binary must refuse the directory");
+    assert_eq!(identity_version(&golden), 9);
+    assert!(!golden.check_config().contains("format level"));
     golden.start().await;
-    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 8);
+    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 9);
     seed::check(client).await?;
 
     // Consumers get past the open transaction only if the coordinator still knows it and aborts it.

@@ -51,23 +51,23 @@ async fn update_features_finalizes_only_on_a_valid_upgrade() {
     let mut golden = GoldenNode::of("level-1");
     golden.start().await;
     let address = &golden.address;
-    let (upgrade, invalid) = ((FEATURE, 2, UPGRADE), ErrorCode::InvalidUpdateVersion);
+    let (upgrade, invalid) = ((FEATURE, 9, UPGRADE), ErrorCode::InvalidUpdateVersion);
 
     assert_eq!(update(address, &[upgrade], true), ErrorCode::None);
     assert_eq!(update(address, &[upgrade, ("no.such", 1, UPGRADE)], false), invalid);
     assert_eq!(update(address, &[upgrade, upgrade], false), ErrorCode::InvalidRequest);
     for (level, upgrade_type) in
-        [(2, DOWNGRADE), (0, DOWNGRADE), (FORMAT_LEVEL_MAX + 1, UPGRADE), (2, 0)]
+        [(9, DOWNGRADE), (0, DOWNGRADE), (FORMAT_LEVEL_MAX + 1, UPGRADE), (9, 0)]
     {
         assert_eq!(update(address, &[(FEATURE, level, upgrade_type)], false), invalid);
     }
-    assert_eq!(finalized_level(address), 1);
+    assert_eq!(finalized_level(address), 8);
 
     assert_eq!(update(address, &[upgrade], false), ErrorCode::None);
-    assert_eq!(update(address, &[(FEATURE, 1, DOWNGRADE)], false), invalid);
-    eventually("ApiVersions reports level 2", || async {
+    assert_eq!(update(address, &[(FEATURE, 8, DOWNGRADE)], false), invalid);
+    eventually("ApiVersions reports level 9", || async {
         let level = finalized_level(address);
-        if level == 2 { Ok(()) } else { Err(level.to_string()) }
+        if level == 9 { Ok(()) } else { Err(level.to_string()) }
     })
     .await;
 }
@@ -78,12 +78,12 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     cluster.stop(3).await;
     let address = &cluster.bootstrap()[0];
     let running =
-        |id: i32| json!({ "node_id": id, "min_level": 8, "max_level": 8, "state": "up to date" });
+        |id: i32| json!({ "node_id": id, "min_level": 8, "max_level": 9, "state": "up to date" });
     let stopped =
         json!({ "node_id": 3, "min_level": null, "max_level": null, "state": "unreachable" });
     let expected = json!({
-        "level": 8,
-        "newest_level": 8,
+        "level": 9,
+        "newest_level": 9,
         "can_finalize": false,
         "blocked_by": null,
         "nodes": [running(1), running(2), stopped],
@@ -91,7 +91,7 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     assert_eq!(New.json(address, "cluster upgrade status"), expected);
     assert_eq!(
         New.run(address, "cluster upgrade finalize"),
-        "format level 8 is already finalized\n"
+        "format level 9 is already finalized\n"
     );
     cluster.finish();
 }

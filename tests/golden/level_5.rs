@@ -4,6 +4,7 @@
 use std::fs;
 
 use kontiki::client::{Client, Error};
+use kontiki_control::metadata::FORMAT_LEVEL_MIN;
 use kontiki_protocol::protocol::kafka::{
     ShareFetchRequest, ShareGroupHeartbeatRequest, SharePartitionAcknowledgements, ShareTopic,
     StreamsGroupDescribeRequest,
@@ -193,7 +194,7 @@ async fn a_level_5_directory_opens_whole() -> Result<(), Error> {
     golden.start().await;
     let address = &golden.address.clone();
 
-    assert_eq!(New.json(address, "cluster upgrade status")["level"], 5);
+    assert_eq!(New.json(address, "cluster upgrade status")["level"], FORMAT_LEVEL_MIN);
     assert_eq!(consume(address, "journaled"), JOURNALED);
     assert_topics(address);
     assert_acls_and_quotas(address);

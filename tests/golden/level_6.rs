@@ -126,7 +126,7 @@ async fn a_level_6_directory_opens_whole() {
     let address = &golden.address.clone();
 
     // The source is still down, so all of this comes from the directory and the bucket.
-    assert_eq!(New.json(address, "cluster upgrade status")["level"], 6);
+    assert_eq!(New.json(address, "cluster upgrade status")["level"], FORMAT_LEVEL_MIN);
     assert_contents(address);
     assert_link_state(&golden);
 

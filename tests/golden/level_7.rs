@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use kontiki_control::metadata::FORMAT_LEVEL_MAX;
+use kontiki_control::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN};
 
 use crate::harness::eventually;
 use crate::level_5::rows;
@@ -98,7 +98,7 @@ fn assert_truncated_records_are_kept(golden: &GoldenNode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stored_acls_of_roles_and_groups_are_named_before_they_take_effect() {
+async fn the_stored_acls_of_a_role_are_named_before_they_take_effect() {
     let _guard = reserve(SOURCE, SOURCE_GUARD).await;
     let mut golden = GoldenNode::of(LEVEL);
     attach_bucket(&mut golden, LEVEL);
@@ -107,12 +107,6 @@ async fn the_stored_acls_of_roles_and_groups_are_named_before_they_take_effect()
     golden.start().await;
     let address = &golden.address.clone();
     New.run(address, "acl add --principal Role:r --principal Group:g --operation read --topic t");
-    assert!(New.refusal(address, "role create r").contains("format level 8"));
-    for line in ["status", "finalize --dry-run", "finalize"] {
-        let warnings =
-            New.json(address, &format!("cluster upgrade {line}"))["warnings"].to_string();
-        assert!(warnings.contains("Allow Role:r Read") && warnings.contains("Allow Group:g Read"));
-    }
     let refused = New.output(address, "role create r --member User:u");
     assert_eq!(refused.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("these stored ACLs take effect"));
@@ -129,7 +123,7 @@ async fn a_level_7_directory_opens_whole_and_is_finalized() {
     golden.start().await;
     let address = &golden.address.clone();
 
-    assert_eq!(New.json(address, "cluster upgrade status")["level"], 7);
+    assert_eq!(New.json(address, "cluster upgrade status")["level"], FORMAT_LEVEL_MIN);
     assert_contents(address).await;
     // Nothing has read that object since the start, so only the metadata can tell.
     wait_for(address, "tier describe damaged", "is corrupt").await;

@@ -81,6 +81,15 @@ impl GoldenNode {
         assert!(exit.status.success() && !exit.log.contains(" ERROR "), "{}", exit.log);
     }
 
+    /// The output of `kontiki config check` for this node's directory.
+    pub(crate) fn check_config(&self) -> String {
+        let arguments =
+            ["config", "check", "--node-id", "2", "--data", self.node.setting("data.dir")];
+        let output = kontiki().args(arguments).output().expect("the binary starts");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
     pub(crate) fn assert_fsck_is_clean(&self) {
         let output = kontiki().args(["fsck", self.node.setting("data.dir")]).output();
         let output = output.expect("the binary starts");

@@ -12,8 +12,8 @@ use kontiki_protocol::types::NodeId;
 
 use crate::harness::{Node, eventually, kafka};
 use crate::release::Release::Old;
-use crate::rolling::change_metadata;
 use crate::seed;
+use crate::upgrade::change_metadata;
 
 /// Returns a fixed address for node `id`. The golden data directory (a checked-in test fixture) stores these addresses,
 /// so no other test may use them.

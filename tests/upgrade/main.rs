@@ -1,4 +1,4 @@
-//! Tests rolling upgrades from each release, with real processes of both builds. Run them with
+//! Tests upgrades from each release, with real processes of both builds. Run them with
 //! `make upgrade-test`.
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than these scenarios need")]
@@ -11,8 +11,10 @@ mod workload;
 mod golden_data;
 mod level_6;
 mod level_7;
+mod migration;
 mod old_clients;
 mod release;
 mod rolling;
 mod seed;
 mod transactions;
+mod upgrade;

@@ -9,12 +9,14 @@ use crate::release::Release::{self, Old};
 use crate::release::old_program;
 use crate::seed::{COMPACTED, GROUP, OPEN_TRANSACTION, TRANSACTIONAL};
 
-pub(crate) async fn check(cluster: &Cluster) {
-    check_commands(cluster, Old);
-    check_examples(cluster).await;
+pub(crate) async fn check(cluster: &Cluster, old: Release) {
+    check_commands(cluster, old);
+    if old == Old {
+        check_examples(cluster).await;
+    }
 }
 
-pub(crate) fn check_commands(cluster: &Cluster, old: Release) {
+fn check_commands(cluster: &Cluster, old: Release) {
     let bootstrap = &cluster.bootstrap().join(",");
     let file = cluster.directory().join("lines");
     fs::write(&file, "one\ntwo\n").expect("written");

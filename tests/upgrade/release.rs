@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use kontiki_control::metadata::FORMAT_LEVEL_MAX;
 use serde_json::Value;
 
 use crate::harness::kontiki;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
     /// The release with version 1 of the on-disk and protocol formats, built from commit 57761fd.
     Old,
@@ -29,6 +30,18 @@ pub(crate) fn old_program(name: &str) -> PathBuf {
 }
 
 impl Release {
+    /// Its newest format level.
+    pub(crate) fn level(self) -> i16 {
+        match self {
+            Self::Old => 1,
+            Self::Level5 => 5,
+            Self::Level6 => 6,
+            Self::Level7 => 7,
+            Self::Level8 => 8,
+            Self::New => FORMAT_LEVEL_MAX,
+        }
+    }
+
     pub(crate) fn program(self) -> PathBuf {
         match self {
             Self::Old => old_program("kontiki"),

@@ -13,6 +13,12 @@ impl MetadataImage {
         self.format_level() >= 2 && self.is_unverified(state, node)
     }
 
+    /// Whether the replicas may last have run below level 8, where each applied retention by itself. A migration ends at
+    /// level 8.
+    pub(crate) fn may_be_migrated(&self) -> bool {
+        self.format_level() <= 8
+    }
+
     /// The version of this image's snapshot. All levels write one layout, but each under its own version, which the
     /// binaries of lower levels refuse.
     pub(super) fn snapshot_version(&self) -> u16 {

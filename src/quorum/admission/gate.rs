@@ -38,7 +38,7 @@ pub(crate) struct State {
     pub(super) is_copy: bool,
     /// True if a leader's log contradicts an entry that this node applied.
     pub(super) has_diverged: bool,
-    pub(super) has_seeds: bool,
+    pub(crate) has_seeds: bool,
     /// True once another node has sent a frame to this process, which shows that peers can reach its address.
     pub(super) was_reached: bool,
     pub(super) was_asked_to_vote: bool,

@@ -7,7 +7,7 @@ use super::{LogPosition, spans_epoch_gap};
 use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::types::probes::mark;
-use crate::types::{NodeId, TopicIdPartition};
+use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// How long an election that has enough evidence still waits for the remaining replicas.
 const GRACE: Duration = Duration::from_secs(2);
@@ -226,8 +226,18 @@ impl<'a> Election<'a> {
     }
 
     fn best(&self, among: &[Report<'a>]) -> Option<Report<'a>> {
-        let highest = among.iter().rev().max_by_key(|(_, log)| log.rank())?;
+        let highest = among.iter().rev().max_by_key(|(_, log)| self.rank(log))?;
         Some(self.most_committed(*highest, among))
+    }
+
+    /// The sort key of a log in an election; the highest wins. After a migration, a replica may have deleted records that
+    /// its leader kept. So among otherwise equal logs that were in the ISR or ELR when the partition last had a leader,
+    /// the lowest log start offset wins. All such logs have applied every acknowledged record deletion.
+    fn rank(&self, log: &LogPosition) -> (LeaderEpoch, Offset, bool, Offset) {
+        let (epoch, end, start) = log.rank();
+        let is_current = log.provenance.is_latest && log.provenance.was_complete;
+        let keeps_records = is_current && self.image.may_be_migrated();
+        (epoch, end, keeps_records, if keeps_records { -start } else { start })
     }
 
     /// Returns the leader candidate `first`, unless a replica in `among` has committed records that `first` lacks; that

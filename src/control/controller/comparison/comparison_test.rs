@@ -103,15 +103,18 @@ fn a_stale_replica_never_wins_in_any_start_order() {
 }
 
 #[test]
-fn among_equal_logs_the_latest_start_wins() {
-    let mut world = outage(&[1, 2, 3], &[]);
-    for (node, start_offset) in [(3, 20), (2, 0), (1, 0)] {
-        let mut log = LogPosition { start_offset, ..plain(20) };
-        log.provenance.is_latest = true;
-        restart_with(&mut world, node, |_| {});
-        report(&mut world, node, log, 0);
+fn after_a_migration_a_later_log_start_wins_only_against_an_old_disk() {
+    for (level, is_latest, leader) in [(8, true, 2), (8, false, 3), (9, true, 3)] {
+        let mut world = outage(&[1, 2, 3], &[]);
+        world.image.features.insert("metadata.version".to_owned(), level);
+        for (node, start_offset) in [(3, 20), (2, 0), (1, 0)] {
+            let mut log = LogPosition { start_offset, ..plain(20) };
+            log.provenance.is_latest = is_latest || node == 3;
+            restart_with(&mut world, node, |_| {});
+            report(&mut world, node, log, 0);
+        }
+        assert_eq!(world.partition(7, 0).leader.0, leader, "level {level}, {is_latest}");
     }
-    assert_eq!(world.partition(7, 0).leader.0, 3);
 }
 
 #[test]

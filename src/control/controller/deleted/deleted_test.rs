@@ -122,7 +122,7 @@ fn a_taken_name_is_refused_unless_its_topic_is_replaced_which_can_be_undone() {
 
 #[test]
 fn new_partitions_start_above_the_epochs_of_deleted_topics_of_their_name() {
-    let mut world = world_at(8);
+    let mut world = world();
     world.fence(2);
     delete_named(&mut world, "t");
     assert_eq!([0, 1].map(|it| world.partition(1, it).leader_epoch.0), [1, 2]);
