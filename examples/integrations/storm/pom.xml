@@ -10,9 +10,9 @@
   <artifactId>storm</artifactId>
   <version>1</version>
   <dependencies>
-    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-server</artifactId><version>2.8.4</version></dependency>
-    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-client</artifactId><version>2.8.4</version></dependency>
-    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-kafka-client</artifactId><version>2.8.4</version></dependency>
+    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-server</artifactId><version>2.8.3</version></dependency>
+    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-client</artifactId><version>2.8.3</version></dependency>
+    <dependency><groupId>org.apache.storm</groupId><artifactId>storm-kafka-client</artifactId><version>2.8.3</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-clients</artifactId><version>4.4.0</version></dependency>
   </dependencies>
 </project>
