@@ -15,7 +15,7 @@ const PARTITIONS: i32 = 40;
 async fn a_waiting_fetch_is_told_that_its_deleted_topic_is_unknown() {
     let server = Server::start().await;
     let waiting = "kontiki_clients_memory_bytes{pool=\"waiting_fetches\"}";
-    let is_waiting = async || server.metric(waiting).is_some_and(|bytes| bytes > 0.0);
+    let is_waiting = || server.metric(waiting).is_some_and(|bytes| bytes > 0.0);
     for window in ["1d", "0"] {
         server.ok(&format!("broker config --set topic.undelete.window.ms={window}"));
         server.ok(&format!("topic create t --partitions {PARTITIONS}"));
@@ -26,9 +26,9 @@ async fn a_waiting_fetch_is_told_that_its_deleted_topic_is_unknown() {
         let fetch =
             FetchRequest { topics, max_wait_ms: 60_000, min_bytes: 1, ..Default::default() };
         let mut connection = Connection::to(&server.address);
-        becomes("a fetch waits", false, is_waiting).await;
+        becomes("a fetch waits", false, async || is_waiting()).await;
         connection.send(16, &fetch);
-        becomes("a fetch waits", true, is_waiting).await;
+        becomes("a fetch waits", true, async || is_waiting()).await;
 
         server.ok("topic delete t --yes");
         let row = connection.receive::<FetchRequest>(16).responses.remove(0).partitions.remove(0);

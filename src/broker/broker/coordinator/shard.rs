@@ -67,8 +67,9 @@ pub(super) struct Shard<M: StateMachine> {
 /// What clients of a coordinator are told of an append that failed (replication.md 4.1).
 fn told(error: &PartitionError) -> ErrorCode {
     match error.code {
-        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
-        ErrorCode::UnknownTopicOrPartition => ErrorCode::NotCoordinator,
+        ErrorCode::NotLeaderOrFollower
+        | ErrorCode::KafkaStorageError
+        | ErrorCode::UnknownTopicOrPartition => ErrorCode::NotCoordinator,
         ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
             ErrorCode::InvalidCommitOffsetSize
         }

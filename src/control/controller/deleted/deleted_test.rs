@@ -126,8 +126,9 @@ fn new_partitions_start_above_the_epochs_of_deleted_topics_of_their_name() {
     world.fence(2);
     delete_named(&mut world, "t");
     assert_eq!([0, 1].map(|it| world.partition(1, it).leader_epoch.0), [1, 2]);
-    world.create("t", 2, &[&[1]]);
-    world.create("other", 3, &[&[1]]);
+    let one = |name, id| CreatableTopic { partition_count: 1, ..creatable(name, id) };
+    let topics = vec![one("t", 2), one("other", 3)];
+    world.call(ControllerRequest::CreateTopics { topics, validate_only: false }).unwrap();
     let topics = vec![MorePartitions { name: "t".to_owned(), count: 2, assignments: None }];
     world.call(ControllerRequest::CreatePartitions { topics, validate_only: false }).unwrap();
     let new = [(2, 0), (2, 1), (3, 0)].map(|(id, it)| world.partition(id, it).leader_epoch.0);
