@@ -77,9 +77,9 @@ const COLUMNS = [
   { title: "Name", kind: "wide", cell: (it) => it.name, order: (it) => it.name },
   minor({ title: "Id", kind: "name", cell: (it) => code(it.topic_id) }),
   minor(numberColumn("Size", (it) => it.size_bytes, bytes)),
-  minor({ title: "Deleted", cell: (it) => time(it.deleted_ms), order: (it) => it.deleted_ms }),
+  minor({ title: "Deleted", kind: "time", cell: (it) => time(it.deleted_ms), order: (it) => it.deleted_ms }),
   minor({ title: "By", cell: (it) => it.deleted_by, order: (it) => it.deleted_by }),
-  { title: "Kept until", cell: (it) => time(it.purge_ms), order: (it) => it.purge_ms },
+  { title: "Kept until", kind: "time", cell: (it) => time(it.purge_ms), order: (it) => it.purge_ms },
   {
     title: "Actions",
     kind: "actions",

@@ -13,7 +13,7 @@ import { button, empty, failure, loading, muted, row } from "./widgets.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {(item: T) => Child} cell
- * @property {string} [kind] A class: `number`, `deadline`, `wide`, `name`, `centre` or `actions`.
+ * @property {string} [kind] A class: `number`, `deadline`, `time`, `wide`, `name`, `centre` or `actions`.
  * @property {boolean} [isMinor] A phone does not show it.
  * @property {(item: T) => string | number} [order] Makes the column sortable.
  */
