@@ -362,7 +362,7 @@ impl Cluster {
         let told = faults.clone();
         config.fault = Fault::new(move |reason| told.lock().push(reason.to_owned()));
         let transport = Transport::Router(Arc::new(wire));
-        let quorum = Quorum::open_on(config, identity.clone(), transport).await?;
+        let quorum = Quorum::open(config, identity.clone(), transport).await?;
         Ok((quorum, identity, faults))
     }
 

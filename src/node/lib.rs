@@ -250,7 +250,7 @@ mod tests {
         };
         let peers = Peers::from_address(identity.clone(), Limits::DEFAULT, None);
         let quorum_config = quorum_config(&config, directory, &endpoints);
-        let quorum = Quorum::open(quorum_config, identity, peers).await.unwrap();
+        let quorum = Quorum::open(quorum_config, identity, quorum::transport::Transport::Sockets(peers)).await.unwrap();
         let parts = Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() };
         let refused = admin::Node::describe_configs(&parts, &ConfigResource::Cluster);
         assert_eq!(refused.unwrap_err().code, ErrorCode::LeaderNotAvailable);

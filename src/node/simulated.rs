@@ -69,7 +69,7 @@ impl SimulatedNode {
         let identity = Arc::new(Identity::new(config.node_id, directory_id, cluster_id));
         let mut quorum_config = quorum_config(&config, directory, &endpoints(&config));
         let transport = connect(&mut quorum_config, identity.clone());
-        let quorum = Quorum::open_on(quorum_config, identity.clone(), transport).await?;
+        let quorum = Quorum::open(quorum_config, identity.clone(), transport).await?;
         if topology.quorum.needs_discovery {
             quorum.set_plan(plan(&config, topology))?;
         }

@@ -254,7 +254,8 @@ impl Start<'_> {
 
     async fn open_quorum(&self, directory: MetaDirectory) -> Result<Arc<Parts>, Error> {
         let config = quorum_config(self.config, directory, &self.endpoints);
-        let quorum = Quorum::open(config, self.identity.clone(), self.peers.clone()).await?;
+        let transport = quorum::transport::Transport::Sockets(self.peers.clone());
+        let quorum = Quorum::open(config, self.identity.clone(), transport).await?;
         if self.topology.quorum.needs_discovery
             && let Err(error) = quorum.set_plan(plan(self.config, &self.topology))
         {

@@ -75,7 +75,7 @@ use self::network::Moved;
 use self::transport::Transport;
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::{MetadataBatch, MetadataImage};
-use crate::net::{BoxFuture, Identity, Peers, Reply};
+use crate::net::{BoxFuture, Identity, Reply};
 use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
@@ -165,32 +165,18 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Quorum {
     /// Opens the log store and the last snapshot, and starts to take part. Frames are served from now on.
-    pub async fn open(
-        config: QuorumConfig,
-        identity: Arc<Identity>,
-        peers: Peers,
-    ) -> Result<Self, Error> {
-        tasks::spawn(boxed(reserve::keep(config.directory.path().to_owned())));
-        peers.scale_timeouts(config.timing.election_min);
-        Self::open_on(config, identity, Transport::Sockets(peers)).await
-    }
-
-    /// As [`Quorum::open`], on any transport.
-    pub async fn open_on(
-        config: QuorumConfig,
-        identity: Arc<Identity>,
-        transport: Transport,
-    ) -> Result<Self, Error> {
-        Self::start(config, identity, transport).await
-    }
-
+    ///
     /// Boxed, so that it is compiled once, with the optimisation of this crate.
-    fn start(
+    pub fn open(
         config: QuorumConfig,
         identity: Arc<Identity>,
         transport: Transport,
     ) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(async move {
+            if let Transport::Sockets(peers) = &transport {
+                tasks::spawn(boxed(reserve::keep(config.directory.path().to_owned())));
+                peers.scale_timeouts(config.timing.election_min);
+            }
             let stores = Stores::open(config.directory.path()).await?;
             let cluster_id = config.directory.cluster_id();
             if let Some(cluster_id) = cluster_id {

@@ -112,20 +112,6 @@ impl Admin {
         Ok(self.cluster.fetch_confirmed(None).await?.into())
     }
 
-    /// Reloads the broker addresses that calls to a single replica use.
-    #[doc(hidden)]
-    pub async fn refresh(&self) -> Result<Arc<ClusterView>, Error> {
-        self.cluster.refresh(&self.cluster.view()).await
-    }
-
-    /// Loads the leaders of all topics, now and at each refresh. Otherwise every topic that is used causes a refresh, which
-    /// names all those before it.
-    #[doc(hidden)]
-    pub async fn follow_all_topics(&self) -> Result<(), Error> {
-        self.cluster.wants_all.store(true, Ordering::Relaxed);
-        self.refresh().await.map(drop)
-    }
-
     /// One topic, as of now.
     pub async fn describe_topic(&self, name: &str) -> Result<TopicView, Error> {
         let mut reply = self.cluster.fetch_confirmed(Some(vec![name.to_owned()])).await?;
@@ -142,39 +128,6 @@ impl Admin {
     /// What [`Admin::create_topic`] would do, without doing it.
     pub async fn check_topic(&self, topic: NewTopic) -> Result<CreatedTopic, Error> {
         self.create(topic, true).await
-    }
-
-    /// One request, with a result for each topic.
-    #[doc(hidden)]
-    pub async fn create_topics(
-        &self,
-        topics: &[NewTopic],
-        validate_only: bool,
-    ) -> Result<Vec<Result<CreatedTopic, Refusal>>, Error> {
-        let creatable = topics.iter().cloned().map(NewTopic::creatable).collect();
-        let answer = self
-            .submit(ControllerRequest::CreateTopics { topics: creatable, validate_only })
-            .await?;
-        let ControllerReply::CreateTopics { mut results, .. } = answer.reply else {
-            return Err(unexpected());
-        };
-        for (topic, result) in topics.iter().zip(&mut results) {
-            // An attempt whose answer was lost may have been ours: Kafka's protocol cannot say that it was.
-            if answer.is_uncertain
-                && result.as_ref().is_err_and(|it| it.code == ErrorCode::TopicAlreadyExists)
-            {
-                let view = self.describe_changed(&topic.name, 1).await?;
-                let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
-                let replicas = view.partitions.first().map_or(0, |p| p.replicas.len());
-                *result = Ok(CreatedTopic {
-                    name: topic.name.clone(),
-                    topic_id: view.topic_id,
-                    partition_count: count(view.partitions.len()),
-                    replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
-                });
-            }
-        }
-        Ok(results)
     }
 
     async fn create(&self, topic: NewTopic, validate_only: bool) -> Result<CreatedTopic, Error> {
@@ -196,26 +149,6 @@ impl Admin {
                 Err(self.cluster.unknown_topic(name).await)
             }
             Err(refusal) => Err(refusal.into()),
-        }
-    }
-
-    /// A topic that the controller knows, with so many partitions at least. The node that is asked may not have heard of it
-    /// yet.
-    #[doc(hidden)]
-    pub async fn describe_changed(&self, name: &str, partitions: i32) -> Result<TopicView, Error> {
-        let partitions = usize::try_from(partitions).unwrap_or(0);
-        let within = self.cluster.deadline;
-        let mut retry = Retry::until(Instant::now() + within);
-        loop {
-            let mut reply = self.cluster.fetch(Some(vec![name.to_owned()])).await?;
-            let topic = reply.topics.pop();
-            if let Some(topic) = topic.filter(|topic| topic.partitions.len() >= partitions) {
-                return Ok(topic);
-            }
-            if !retry.pause().await {
-                let cause = "the change is not visible on any queried broker yet".to_owned();
-                return Err(Error::Deadline { what: "the topic", within, cause });
-            }
         }
     }
 
@@ -376,22 +309,6 @@ impl Admin {
         self.cluster.ask_any(Kind::ClientExplain, request).await
     }
 
-    #[doc(hidden)]
-    pub async fn metadata_log(
-        &self,
-        request: MetadataLogRequest,
-    ) -> Result<MetadataLogPage, Error> {
-        let page: Result<_, Refusal> =
-            self.cluster.ask_any(Kind::ClientMetadataLog, request).await?;
-        Ok(page?)
-    }
-
-    /// A client on the same connections.
-    #[doc(hidden)]
-    pub fn client(&self) -> super::Client {
-        super::Client { cluster: self.cluster.clone() }
-    }
-
     /// Gives partitions of a topic other replicas, or cancels what is under way. Returns when it is under way.
     pub async fn reassign(
         &self,
@@ -455,27 +372,6 @@ impl Admin {
         }
     }
 
-    /// Sends a repeatable call to any broker that can answer it, such as a coordinator. Retries until the deadline.
-    #[doc(hidden)]
-    pub async fn call_enveloped<R>(&self, call: &impl Message) -> Result<R, Error>
-    where
-        R: serde::de::DeserializeOwned + Send + 'static,
-    {
-        let (call, deadline) = (Sealed::new(call), Instant::now() + self.cluster.deadline);
-        match self.try_enveloped(&call).await {
-            Err(error) if error.is_unreachable() => {}
-            answer => return answer,
-        }
-        // Only a call at one broker tells a release without envelopes from an outage.
-        if let Some(address) = self.cluster.candidates().first()
-            && let Ok(Err(refusal)) = self.call_enveloped_at::<R>(address, &call).await
-            && refusal.code == ErrorCode::UnsupportedVersion
-        {
-            return Err(refusal.into());
-        }
-        self.ask_enveloped_until(deadline, &call).await
-    }
-
     /// As [`Admin::call_enveloped`], but asks each broker at most once: for checks that must not wait out an outage.
     pub async fn try_enveloped<R>(&self, call: &Sealed) -> Result<R, Error>
     where
@@ -493,53 +389,6 @@ impl Admin {
             answer => Ok(answer),
         };
         Ok(self.cluster.ask_until(deadline, FRAME_KIND, call.clone(), accept).await??)
-    }
-
-    /// As [`Admin::call_enveloped`], at one broker. A release without envelopes counts as refusing the call.
-    #[doc(hidden)]
-    pub async fn call_enveloped_at<R: serde::de::DeserializeOwned>(
-        &self,
-        address: &HostPort,
-        call: &Sealed,
-    ) -> Result<Result<R, Refusal>, Error> {
-        self.call_enveloped_within(address, call, ANSWER_MAX).await
-    }
-
-    /// The same, for a call that may take longer.
-    #[doc(hidden)]
-    pub async fn call_enveloped_within<R: serde::de::DeserializeOwned>(
-        &self,
-        address: &HostPort,
-        call: &Sealed,
-        within: Duration,
-    ) -> Result<Result<R, Refusal>, Error> {
-        match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), within).await {
-            Ok((answer, _)) => Ok(answer),
-            Err(net::Error::Remote(WireError::Unexpected)) => {
-                let message = "the cluster runs an older release than this program; upgrade it";
-                Ok(Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
-            }
-            Err(error) => Err(failed_at(address, &error)),
-        }
-    }
-
-    /// Returns when the broker at this address has answered a request that needs no permission and no other node.
-    #[doc(hidden)]
-    pub async fn ping(&self, address: &HostPort) -> Result<(), Error> {
-        let question = MetadataRequest { topics: Some(Vec::new()) };
-        self.ask_at::<_, MetadataReply>(address, Kind::ClientMetadata, &question).await.map(drop)
-    }
-
-    #[doc(hidden)]
-    pub async fn ask_at<Q: serde::Serialize, R: serde::de::DeserializeOwned>(
-        &self,
-        address: &HostPort,
-        kind: Kind,
-        question: &Q,
-    ) -> Result<R, Error> {
-        let asked = self.cluster.peers.call(address, kind, question, Bytes::new(), ANSWER_MAX);
-        let answer = asked.await.map_err(|error| failed_at(address, &error))?;
-        Ok(answer.0)
     }
 
     /// Asks one node after the other until one has an answer from the active controller.
@@ -631,6 +480,149 @@ impl Admin {
                 self.cluster.find_returned_broker().await;
             }
         })
+    }
+}
+
+#[doc(hidden)]
+impl Admin {
+    /// Reloads the broker addresses that calls to a single replica use.
+    pub async fn refresh(&self) -> Result<Arc<ClusterView>, Error> {
+        self.cluster.refresh(&self.cluster.view()).await
+    }
+
+    /// Loads the leaders of all topics, now and at each refresh. Otherwise every topic that is used causes a refresh, which
+    /// names all those before it.
+    pub async fn follow_all_topics(&self) -> Result<(), Error> {
+        self.cluster.wants_all.store(true, Ordering::Relaxed);
+        self.refresh().await.map(drop)
+    }
+
+    /// One request, with a result for each topic.
+    pub async fn create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Result<Vec<Result<CreatedTopic, Refusal>>, Error> {
+        let creatable = topics.iter().cloned().map(NewTopic::creatable).collect();
+        let answer = self
+            .submit(ControllerRequest::CreateTopics { topics: creatable, validate_only })
+            .await?;
+        let ControllerReply::CreateTopics { mut results, .. } = answer.reply else {
+            return Err(unexpected());
+        };
+        for (topic, result) in topics.iter().zip(&mut results) {
+            // An attempt whose answer was lost may have been ours: Kafka's protocol cannot say that it was.
+            if answer.is_uncertain
+                && result.as_ref().is_err_and(|it| it.code == ErrorCode::TopicAlreadyExists)
+            {
+                let view = self.describe_changed(&topic.name, 1).await?;
+                let count = |n: usize| i32::try_from(n).unwrap_or(i32::MAX);
+                let replicas = view.partitions.first().map_or(0, |p| p.replicas.len());
+                *result = Ok(CreatedTopic {
+                    name: topic.name.clone(),
+                    topic_id: view.topic_id,
+                    partition_count: count(view.partitions.len()),
+                    replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
+                });
+            }
+        }
+        Ok(results)
+    }
+
+    /// A topic that the controller knows, with so many partitions at least. The node that is asked may not have heard of it
+    /// yet.
+    pub async fn describe_changed(&self, name: &str, partitions: i32) -> Result<TopicView, Error> {
+        let partitions = usize::try_from(partitions).unwrap_or(0);
+        let within = self.cluster.deadline;
+        let mut retry = Retry::until(Instant::now() + within);
+        loop {
+            let mut reply = self.cluster.fetch(Some(vec![name.to_owned()])).await?;
+            let topic = reply.topics.pop();
+            if let Some(topic) = topic.filter(|topic| topic.partitions.len() >= partitions) {
+                return Ok(topic);
+            }
+            if !retry.pause().await {
+                let cause = "the change is not visible on any queried broker yet".to_owned();
+                return Err(Error::Deadline { what: "the topic", within, cause });
+            }
+        }
+    }
+
+    pub async fn metadata_log(
+        &self,
+        request: MetadataLogRequest,
+    ) -> Result<MetadataLogPage, Error> {
+        let page: Result<_, Refusal> =
+            self.cluster.ask_any(Kind::ClientMetadataLog, request).await?;
+        Ok(page?)
+    }
+
+    /// A client on the same connections.
+    pub fn client(&self) -> super::Client {
+        super::Client { cluster: self.cluster.clone() }
+    }
+
+    /// Sends a repeatable call to any broker that can answer it, such as a coordinator. Retries until the deadline.
+    pub async fn call_enveloped<R>(&self, call: &impl Message) -> Result<R, Error>
+    where
+        R: serde::de::DeserializeOwned + Send + 'static,
+    {
+        let (call, deadline) = (Sealed::new(call), Instant::now() + self.cluster.deadline);
+        match self.try_enveloped(&call).await {
+            Err(error) if error.is_unreachable() => {}
+            answer => return answer,
+        }
+        // Only a call at one broker tells a release without envelopes from an outage.
+        if let Some(address) = self.cluster.candidates().first()
+            && let Ok(Err(refusal)) = self.call_enveloped_at::<R>(address, &call).await
+            && refusal.code == ErrorCode::UnsupportedVersion
+        {
+            return Err(refusal.into());
+        }
+        self.ask_enveloped_until(deadline, &call).await
+    }
+
+    /// As [`Admin::call_enveloped`], at one broker. A release without envelopes counts as refusing the call.
+    pub async fn call_enveloped_at<R: serde::de::DeserializeOwned>(
+        &self,
+        address: &HostPort,
+        call: &Sealed,
+    ) -> Result<Result<R, Refusal>, Error> {
+        self.call_enveloped_within(address, call, ANSWER_MAX).await
+    }
+
+    /// The same, for a call that may take longer.
+    pub async fn call_enveloped_within<R: serde::de::DeserializeOwned>(
+        &self,
+        address: &HostPort,
+        call: &Sealed,
+        within: Duration,
+    ) -> Result<Result<R, Refusal>, Error> {
+        match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), within).await {
+            Ok((answer, _)) => Ok(answer),
+            Err(net::Error::Remote(WireError::Unexpected)) => {
+                let message = "the cluster runs an older release than this program; upgrade it";
+                Ok(Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
+            }
+            Err(error) => Err(failed_at(address, &error)),
+        }
+    }
+
+    /// Returns when the broker at this address has answered a request that needs no permission and no other node.
+    pub async fn ping(&self, address: &HostPort) -> Result<(), Error> {
+        let question = MetadataRequest { topics: Some(Vec::new()) };
+        self.ask_at::<_, MetadataReply>(address, Kind::ClientMetadata, &question).await.map(drop)
+    }
+
+    pub async fn ask_at<Q: serde::Serialize, R: serde::de::DeserializeOwned>(
+        &self,
+        address: &HostPort,
+        kind: Kind,
+        question: &Q,
+    ) -> Result<R, Error> {
+        let asked = self.cluster.peers.call(address, kind, question, Bytes::new(), ANSWER_MAX);
+        let answer = asked.await.map_err(|error| failed_at(address, &error))?;
+        Ok(answer.0)
     }
 }
 

@@ -135,12 +135,6 @@ impl Consumer {
         }
     }
 
-    /// For a caller that decompresses within its own limits, and reads with [`Consumer::next_batches`].
-    #[doc(hidden)]
-    pub fn keeping_batches(self) -> Self {
-        Self { keeps_batches: true, ..self }
-    }
-
     /// Reads this partition from `start` on; again, if it was assigned before. Returns the offset of the start.
     pub async fn assign(
         &mut self,
@@ -221,35 +215,6 @@ impl Consumer {
     /// A re-created topic is read from offset 0. Cancel safe.
     pub async fn next(&mut self) -> Result<FetchedChunk, Error> {
         self.next_batches().await.map(|(chunk, _)| chunk)
-    }
-
-    /// As [`Consumer::next`], with the batches that were kept. The first may begin before the position.
-    #[doc(hidden)]
-    pub async fn next_batches(&mut self) -> Result<(FetchedChunk, Vec<Bytes>), Error> {
-        loop {
-            if let Some(((topic, partition), error)) = self.errors.pop_front() {
-                return Err(Error::Partition { topic, partition, error: Box::new(error) });
-            }
-            if let Some(chunk) = self.ready.pop_front() {
-                return Ok(chunk);
-            }
-            let next_retry = self.start_fetches();
-            let (task, event) = tokio::select! {
-                event = next_event(&mut self.under_way) => event,
-                () = sleep_until(next_retry.unwrap_or_else(Instant::now)), if next_retry.is_some() => continue,
-            };
-            self.latest_fetches.retain(|_, fetch| *fetch != task);
-            match event {
-                Event::Refreshed => self.refreshing = false,
-                Event::Fetched { asked, answer, answered_at } => {
-                    self.on_fetched(&asked, answer, answered_at);
-                    if !self.ready.is_empty() {
-                        // The response is decoded only after the caller has taken these chunks.
-                        self.start_fetches();
-                    }
-                }
-            }
-        }
     }
 
     /// Sends one fetch per leader for the partitions that have none in flight. Returns when the next retry is due.
@@ -336,13 +301,6 @@ impl Consumer {
             Event::Fetched { asked, answer, answered_at: Instant::now() }
         }));
         self.latest_fetches.extend(serial.map(|address| (address, task.id())));
-    }
-
-    /// The partitions whose fetches are being retried, and why.
-    #[doc(hidden)]
-    pub fn failures(&self) -> impl Iterator<Item = (i32, &str)> {
-        let failing = self.assigned.iter().filter(|(_, it)| it.failing_since.is_some());
-        failing.map(|(key, position)| (key.1, position.cause.as_str()))
     }
 
     fn refresh(&mut self) {
@@ -454,6 +412,48 @@ impl Consumer {
         position.is_fetching = false;
         let late = position.failed(failed_at, self.cluster.deadline, cause);
         self.errors.extend(late.map(|error| (asked.key.clone(), error)));
+    }
+}
+
+#[doc(hidden)]
+impl Consumer {
+    /// For a caller that decompresses within its own limits, and reads with [`Consumer::next_batches`].
+    pub fn keeping_batches(self) -> Self {
+        Self { keeps_batches: true, ..self }
+    }
+
+    /// As [`Consumer::next`], with the batches that were kept. The first may begin before the position.
+    pub async fn next_batches(&mut self) -> Result<(FetchedChunk, Vec<Bytes>), Error> {
+        loop {
+            if let Some(((topic, partition), error)) = self.errors.pop_front() {
+                return Err(Error::Partition { topic, partition, error: Box::new(error) });
+            }
+            if let Some(chunk) = self.ready.pop_front() {
+                return Ok(chunk);
+            }
+            let next_retry = self.start_fetches();
+            let (task, event) = tokio::select! {
+                event = next_event(&mut self.under_way) => event,
+                () = sleep_until(next_retry.unwrap_or_else(Instant::now)), if next_retry.is_some() => continue,
+            };
+            self.latest_fetches.retain(|_, fetch| *fetch != task);
+            match event {
+                Event::Refreshed => self.refreshing = false,
+                Event::Fetched { asked, answer, answered_at } => {
+                    self.on_fetched(&asked, answer, answered_at);
+                    if !self.ready.is_empty() {
+                        // The response is decoded only after the caller has taken these chunks.
+                        self.start_fetches();
+                    }
+                }
+            }
+        }
+    }
+
+    /// The partitions whose fetches are being retried, and why.
+    pub fn failures(&self) -> impl Iterator<Item = (i32, &str)> {
+        let failing = self.assigned.iter().filter(|(_, it)| it.failing_since.is_some());
+        failing.map(|(key, position)| (key.1, position.cause.as_str()))
     }
 }
 

@@ -78,9 +78,9 @@ pub(super) fn decode_batch(
     Ok(())
 }
 
+#[doc(hidden)]
 impl ConsumedRecord {
     /// `owned` copies or shares a part of the record.
-    #[doc(hidden)]
     pub fn new(record: &record::Record<'_>, owned: impl Fn(&[u8]) -> Bytes + Copy) -> Self {
         let name = |name| String::from_utf8_lossy(name).into_owned();
         let headers = record.headers.iter();
@@ -93,7 +93,6 @@ impl ConsumedRecord {
         }
     }
 
-    #[doc(hidden)]
     pub fn borrowed(&self) -> record::Record<'_> {
         let headers = self.headers.iter();
         record::Record {

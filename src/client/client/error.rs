@@ -69,8 +69,18 @@ impl Error {
         Self::Unreachable { tried, cause: "no answer".to_owned(), no_listener: false }
     }
 
+    /// Nobody answered, rather than somebody saying no.
+    pub fn is_unreachable(&self) -> bool {
+        match self {
+            Self::Partition { error, .. } => error.is_unreachable(),
+            _ => matches!(self, Self::Unreachable { .. } | Self::Deadline { .. } | Self::NoLeader),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Error {
     /// Nodes that are down could explain it, as opposed to a request that is wrong.
-    #[doc(hidden)]
     pub fn may_be_outage(&self) -> bool {
         use ErrorCode as E;
         self.is_unreachable()
@@ -92,7 +102,6 @@ impl Error {
     }
 
     /// A login or a permission was refused.
-    #[doc(hidden)]
     pub fn is_access_denied(&self) -> bool {
         use ErrorCode as E;
         matches!(
@@ -108,17 +117,8 @@ impl Error {
     }
 
     /// A cluster without an authorizer has no ACLs.
-    #[doc(hidden)]
     pub fn lacks_security(&self) -> bool {
         self.code() == Some(ErrorCode::SecurityDisabled)
-    }
-
-    /// Nobody answered, rather than somebody saying no.
-    pub fn is_unreachable(&self) -> bool {
-        match self {
-            Self::Partition { error, .. } => error.is_unreachable(),
-            _ => matches!(self, Self::Unreachable { .. } | Self::Deadline { .. } | Self::NoLeader),
-        }
     }
 }
 

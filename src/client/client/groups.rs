@@ -104,16 +104,6 @@ impl Admin {
         Ok(groups)
     }
 
-    /// Those of `groups` that this user may not describe. Any broker knows that, so no coordinator is needed.
-    #[doc(hidden)]
-    pub async fn denied_groups(&self, groups: Vec<Text>) -> Result<Vec<Text>, Error> {
-        let request = DescribeGroupsRequest { groups, ..Default::default() };
-        let answers = Exchange::new(self.cluster.clone()).ask_all(5, &request, |_| 0).await?;
-        let rows = answers.into_iter().take(1).flat_map(|it| it.groups);
-        let denied = rows.filter(|it| it.error_code == ErrorCode::GroupAuthorizationFailed.code());
-        Ok(denied.map(|it| it.group_id).collect())
-    }
-
     /// A group of any type.
     pub async fn describe_group(&self, group: &str) -> Result<GroupView, Error> {
         let (mut exchange, whom) = (Exchange::new(self.cluster.clone()), Whom::Group(group.into()));
@@ -149,25 +139,6 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
         Ok(self.group_commits(group).await?.into_iter().map(|(id, it)| (id, it.0)).collect())
-    }
-
-    /// The same, each with its metadata.
-    #[doc(hidden)]
-    pub async fn group_commits(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<TopicPartition, (Offset, String)>, Error> {
-        let fetched = fetch_offsets(&mut Exchange::new(self.cluster.clone()), group, false).await?;
-        let mut offsets = BTreeMap::new();
-        for topic in fetched.groups.into_iter().flat_map(|group| group.topics) {
-            let name: Arc<str> = topic.name.as_str().into();
-            offsets.extend(topic.partitions.iter().map(|row| {
-                let partition = row.partition_index;
-                let metadata = row.metadata.as_deref().unwrap_or_default().to_owned();
-                (TopicPartition { topic: name.clone(), partition }, (row.committed_offset, metadata))
-            }));
-        }
-        Ok(offsets)
     }
 
     /// Commits for a group that has no members.
@@ -208,6 +179,36 @@ impl Admin {
     ) -> Result<Q::Response, Error> {
         let whom = Whom::Group(group.into());
         Exchange::new(self.cluster.clone()).ask(&whom, version, request, refused).await
+    }
+}
+
+#[doc(hidden)]
+impl Admin {
+    /// Those of `groups` that this user may not describe. Any broker knows that, so no coordinator is needed.
+    pub async fn denied_groups(&self, groups: Vec<Text>) -> Result<Vec<Text>, Error> {
+        let request = DescribeGroupsRequest { groups, ..Default::default() };
+        let answers = Exchange::new(self.cluster.clone()).ask_all(5, &request, |_| 0).await?;
+        let rows = answers.into_iter().take(1).flat_map(|it| it.groups);
+        let denied = rows.filter(|it| it.error_code == ErrorCode::GroupAuthorizationFailed.code());
+        Ok(denied.map(|it| it.group_id).collect())
+    }
+
+    /// The same, each with its metadata.
+    pub async fn group_commits(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, (Offset, String)>, Error> {
+        let fetched = fetch_offsets(&mut Exchange::new(self.cluster.clone()), group, false).await?;
+        let mut offsets = BTreeMap::new();
+        for topic in fetched.groups.into_iter().flat_map(|group| group.topics) {
+            let name: Arc<str> = topic.name.as_str().into();
+            offsets.extend(topic.partitions.iter().map(|row| {
+                let partition = row.partition_index;
+                let metadata = row.metadata.as_deref().unwrap_or_default().to_owned();
+                (TopicPartition { topic: name.clone(), partition }, (row.committed_offset, metadata))
+            }));
+        }
+        Ok(offsets)
     }
 }
 

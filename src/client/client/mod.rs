@@ -113,20 +113,6 @@ impl Client {
         Ok(Self { cluster })
     }
 
-    /// A client that connects through `connector` when it is first used.
-    #[doc(hidden)]
-    pub fn over(config: ClientConfig, connector: Connector) -> Self {
-        Self { cluster: Arc::new(Cluster::over(config, connector)) }
-    }
-
-    /// For tests of what takes a client but does not use it.
-    #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
-    pub fn of_nobody() -> Self {
-        let config = ClientConfig::new(&["127.0.0.1:1"]).expect("an address");
-        Self { cluster: Arc::new(Cluster::new(config)) }
-    }
-
     /// A new producer with its own batches and producer id.
     pub fn producer(&self, config: ProducerConfig) -> Producer {
         Producer::new(self.cluster.clone(), config)
@@ -155,5 +141,20 @@ impl Client {
         let view = self.cluster.topic(topic).await?;
         let partitions: Vec<i32> = view.partitions.iter().map(|p| p.partition).collect();
         self.cluster.list_offsets(topic, &partitions, query).await
+    }
+}
+
+#[doc(hidden)]
+impl Client {
+    /// A client that connects through `connector` when it is first used.
+    pub fn over(config: ClientConfig, connector: Connector) -> Self {
+        Self { cluster: Arc::new(Cluster::over(config, connector)) }
+    }
+
+    /// For tests of what takes a client but does not use it.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn of_nobody() -> Self {
+        let config = ClientConfig::new(&["127.0.0.1:1"]).expect("an address");
+        Self { cluster: Arc::new(Cluster::new(config)) }
     }
 }

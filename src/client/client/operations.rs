@@ -16,8 +16,8 @@ use crate::types::HostPort;
 const DESCRIBE_VERSION: i16 = 4;
 const ALTER_VERSION: i16 = 2;
 
+#[doc(hidden)]
 impl Admin {
-    #[doc(hidden)]
     pub async fn call_controller(
         &self,
         request: ControllerRequest,
@@ -26,7 +26,6 @@ impl Admin {
     }
 
     /// The log directories of `broker`, also with the replicas of deleted topics.
-    #[doc(hidden)]
     pub async fn log_dirs(&self, broker: &HostPort) -> Result<Vec<DescribeLogDirsResult>, Error> {
         let (whom, mut exchange) =
             (Whom::Broker(broker.clone()), Exchange::new(self.cluster.clone()));
@@ -50,7 +49,6 @@ impl Admin {
 
     /// Moves replicas between the log directories of `broker`. Each move is `(directory, topic, partition)`. A replica
     /// that the broker does not host yet is later created in the given directory.
-    #[doc(hidden)]
     pub async fn alter_log_dirs(
         &self,
         broker: &HostPort,

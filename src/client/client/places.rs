@@ -22,9 +22,9 @@ pub struct Place {
     pub end: Offset,
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Waits until a topic has more than `known` partitions, and returns the added ones.
-    #[doc(hidden)]
     pub async fn added_partitions(&self, topic: &str, known: usize) -> Vec<i32> {
         loop {
             sleep(GROWTH_CHECK).await;
@@ -39,7 +39,6 @@ impl Admin {
 
     /// Resolves the position `at` to an offset in each `chosen` partition. If `chosen` is empty, all
     /// partitions are used.
-    #[doc(hidden)]
     pub async fn find_places(
         &self,
         topic: &str,
@@ -70,7 +69,6 @@ impl Admin {
 
     /// Like [`Admin::find_places`], but with `committed_only`, the end offset and `latest` are the
     /// last stable offset.
-    #[doc(hidden)]
     pub async fn find_readable(
         &self,
         topic: &str,

@@ -46,22 +46,22 @@ impl Security {
         let properties = properties.into_iter().map(|(key, value)| (key.into(), value.into()));
         load(&properties.gather()).map_err(InvalidSecurity)
     }
+}
 
-    #[doc(hidden)]
+#[doc(hidden)]
+impl Security {
     pub fn connector(&self) -> Connector {
         let login = self.login.clone().map(ClientLogin::into_credentials);
         Connector::of_client().with_routes(Arc::new(Dial { tls: self.tls.clone(), login }))
     }
 
     /// The user and mechanism of a SCRAM login.
-    #[doc(hidden)]
     pub fn scram_login(&self) -> Option<(&str, ScramMechanism)> {
         let login = self.login.as_ref()?;
         login.user().zip(ScramMechanism::from_name(&login.mechanism().to_string()))
     }
 
     /// Returns true if the client property `key` is relevant to the configured security protocol.
-    #[doc(hidden)]
     pub fn uses(&self, key: &str) -> bool {
         key == PROTOCOL
             || (self.tls.is_some() && key.starts_with("ssl."))

@@ -46,51 +46,6 @@ impl Admin {
         ask!(self, SecurityRequest::DescribeAcls(filter), Acls)
     }
 
-    /// Returns true if metadata responses may omit topics because this user may not describe some topic name. Also
-    /// returns true if the user may not read the ACLs.
-    #[doc(hidden)]
-    pub async fn may_hide_topics(&self) -> Result<bool, Error> {
-        self.may_hide_among(&[], &|_| true).await
-    }
-
-    /// Like [`Admin::may_hide_topics`], but considers only topic names accepted by `is_wanted`. The check tries sample
-    /// names, so `prefixes` must list the name prefixes that affect the result of `is_wanted`.
-    #[doc(hidden)]
-    pub async fn may_hide_among(
-        &self,
-        prefixes: &[&str],
-        is_wanted: &(dyn Fn(&str) -> bool + Sync),
-    ) -> Result<bool, Error> {
-        let of_topics = AclFilter { resource_type: Some(ResourceType::Topic), ..AclFilter::ANY };
-        let acls = match self.describe_acls(of_topics).await {
-            Err(error) if error.is_access_denied() => return Ok(true),
-            Err(error) if error.lacks_security() => Vec::new(),
-            acls => acls?,
-        };
-        // Names that match the same ACLs get the same answer, so one of each kind is enough.
-        let unused = format!("{:x}", random::seed());
-        let mut names = BTreeSet::from([unused.clone()]);
-        for AclBinding { resource_name, pattern_type, .. } in acls {
-            let suffix = if pattern_type == PatternType::Prefixed { &unused } else { "" };
-            names.insert(resource_name + suffix);
-        }
-        names.extend(prefixes.iter().map(|prefix| format!("{prefix}{unused}")));
-        names.retain(|name| name != AclBinding::WILDCARD && is_wanted(name));
-        Ok(self.cluster.fetch(Some(Vec::from_iter(names))).await?.has_denial())
-    }
-
-    /// Returns all ACLs, sending the request to `broker` if its address is known.
-    #[doc(hidden)]
-    pub async fn describe_acls_at(&self, broker: NodeId) -> Result<Vec<AclBinding>, Error> {
-        let address =
-            self.cluster.view().brokers.get(&broker).map(|it| it.endpoints.client.clone());
-        let request = ControllerRequest::Security(SecurityRequest::DescribeAcls(AclFilter::ANY));
-        match self.submit_through(address, request).await?.reply {
-            ControllerReply::Security { reply: SecurityReply::Acls(acls), .. } => Ok(acls),
-            _ => Err(unexpected()),
-        }
-    }
-
     /// Returns one result for each entity; only checks the changes when `validate_only`.
     pub async fn alter_quotas(
         &self,
@@ -141,5 +96,50 @@ impl Admin {
     /// The tokens that the caller may see, each with its HMAC.
     pub async fn describe_tokens(&self) -> Result<Vec<(DelegationToken, SecretBytes)>, Error> {
         ask!(self, SecurityRequest::DescribeTokens, Tokens)
+    }
+}
+
+#[doc(hidden)]
+impl Admin {
+    /// Returns true if metadata responses may omit topics because this user may not describe some topic name. Also
+    /// returns true if the user may not read the ACLs.
+    pub async fn may_hide_topics(&self) -> Result<bool, Error> {
+        self.may_hide_among(&[], &|_| true).await
+    }
+
+    /// Like [`Admin::may_hide_topics`], but considers only topic names accepted by `is_wanted`. The check tries sample
+    /// names, so `prefixes` must list the name prefixes that affect the result of `is_wanted`.
+    pub async fn may_hide_among(
+        &self,
+        prefixes: &[&str],
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<bool, Error> {
+        let of_topics = AclFilter { resource_type: Some(ResourceType::Topic), ..AclFilter::ANY };
+        let acls = match self.describe_acls(of_topics).await {
+            Err(error) if error.is_access_denied() => return Ok(true),
+            Err(error) if error.lacks_security() => Vec::new(),
+            acls => acls?,
+        };
+        // Names that match the same ACLs get the same answer, so one of each kind is enough.
+        let unused = format!("{:x}", random::seed());
+        let mut names = BTreeSet::from([unused.clone()]);
+        for AclBinding { resource_name, pattern_type, .. } in acls {
+            let suffix = if pattern_type == PatternType::Prefixed { &unused } else { "" };
+            names.insert(resource_name + suffix);
+        }
+        names.extend(prefixes.iter().map(|prefix| format!("{prefix}{unused}")));
+        names.retain(|name| name != AclBinding::WILDCARD && is_wanted(name));
+        Ok(self.cluster.fetch(Some(Vec::from_iter(names))).await?.has_denial())
+    }
+
+    /// Returns all ACLs, sending the request to `broker` if its address is known.
+    pub async fn describe_acls_at(&self, broker: NodeId) -> Result<Vec<AclBinding>, Error> {
+        let address =
+            self.cluster.view().brokers.get(&broker).map(|it| it.endpoints.client.clone());
+        let request = ControllerRequest::Security(SecurityRequest::DescribeAcls(AclFilter::ANY));
+        match self.submit_through(address, request).await?.reply {
+            ControllerReply::Security { reply: SecurityReply::Acls(acls), .. } => Ok(acls),
+            _ => Err(unexpected()),
+        }
     }
 }

@@ -27,9 +27,9 @@ pub struct ShareProgress {
     pub lag: Option<i64>,
 }
 
+#[doc(hidden)]
 impl Admin {
     /// Returns the progress of a share group in each partition that has a start offset.
-    #[doc(hidden)]
     pub async fn share_progress(
         &self,
         group: &str,
@@ -41,7 +41,6 @@ impl Admin {
 
     /// Returns the progress of a share group in every partition for which it has state, even
     /// without a start offset.
-    #[doc(hidden)]
     pub async fn share_partitions(
         &self,
         group: &str,
@@ -71,7 +70,6 @@ impl Admin {
     }
 
     /// The start offsets of a share group, or the committed offsets of any other.
-    #[doc(hidden)]
     pub async fn offsets_by_type(
         &self,
         group: &str,
@@ -90,7 +88,6 @@ impl Admin {
 
     /// Like [`Admin::commit_group_offsets`], but sets the start offsets if `is_share`. Offset metadata is
     /// ignored for a share group.
-    #[doc(hidden)]
     pub async fn set_offsets_by_type(
         &self,
         group: &str,

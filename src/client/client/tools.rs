@@ -25,28 +25,6 @@ use crate::types::quota::weight;
 use crate::types::{NodeId, Offset, TopicIdPartition, TopicPartition};
 
 impl Admin {
-    /// What each offset of a group counts towards `max.broker.group.offsets`.
-    #[doc(hidden)]
-    pub async fn offset_weights(
-        &self,
-        group: &str,
-        is_share: bool,
-    ) -> Result<BTreeMap<TopicPartition, u64>, Error> {
-        if is_share {
-            return Ok(self.share_progress(group).await?.into_keys().map(|id| (id, 1)).collect());
-        }
-        let fetched = fetch_offsets(&mut Exchange::new(self.cluster.clone()), group, false).await?;
-        let mut weights = BTreeMap::new();
-        for topic in fetched.groups.iter().flat_map(|group| &group.topics) {
-            for row in &topic.partitions {
-                let partition = row.partition_index;
-                let id = TopicPartition { topic: topic.name.as_str().into(), partition };
-                weights.insert(id, weight(row.metadata.as_deref().unwrap_or_default()));
-            }
-        }
-        Ok(weights)
-    }
-
     /// Appends batches that have their offsets already to a partition that ends at `expected_end`. Done when all in-sync
     /// replicas have them. The leader leaves out what it has, so trying again is safe.
     pub async fn import(
@@ -97,58 +75,6 @@ impl Admin {
         }
     }
 
-    /// Unlike [`Admin::call_enveloped`], never asks two brokers at once, and a second only if the call `is_repeatable`.
-    #[doc(hidden)]
-    pub async fn call_one_broker<R: DeserializeOwned>(
-        &self,
-        call: &Sealed,
-        within: Duration,
-        is_repeatable: bool,
-    ) -> Result<R, Error> {
-        let within = within.min(self.cluster.deadline);
-        let mut retry = Retry::until(Instant::now() + self.cluster.deadline);
-        loop {
-            let address = self.cluster.candidates().into_iter().next().ok_or(Error::NoAddress)?;
-            match self.call_enveloped_within(&address, call, within).await {
-                Err(error) if is_repeatable && error.is_unreachable() && retry.pause().await => {}
-                answer => return Ok(answer??),
-            }
-            // The broker that answers becomes the first candidate.
-            self.cluster.fetch(Some(Vec::new())).await?;
-        }
-    }
-
-    /// Sends a call that can be repeated to the partition's leader. It waits for one for `patience`, or else until the
-    /// client's deadline.
-    #[doc(hidden)]
-    pub async fn call_leader<R: DeserializeOwned>(
-        &self,
-        (topic, partition): (&str, i32),
-        call: &Sealed,
-        patience: Option<Duration>,
-    ) -> Result<R, Error> {
-        self.cluster.topic_with(topic, partition).await?;
-        let deadline = Instant::now() + patience.unwrap_or(self.cluster.deadline);
-        let mut retry = Retry::until(deadline);
-        loop {
-            let view = self.cluster.view();
-            let answer = match view.leader(topic, partition) {
-                Some(leader) => self.call_enveloped_at(&leader.address, call).await,
-                None => Ok(Err(Refusal::new(ErrorCode::NotLeaderOrFollower, "it has no leader"))),
-            };
-            let error = match answer {
-                Ok(Ok(reply)) => return Ok(reply),
-                Ok(Err(refusal)) => refusal.into(),
-                Err(error) => error,
-            };
-            let is_moving = matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId));
-            if !(is_moving || error.is_unreachable()) || !retry.pause().await {
-                return Err(error);
-            }
-            let _ = timeout_at(deadline, self.cluster.refresh(&view)).await;
-        }
-    }
-
     /// How far the replica is that one broker has, leader or not.
     pub async fn replica_state(
         &self,
@@ -180,9 +106,105 @@ impl Admin {
         }
     }
 
+    /// Reads the replica that one broker has, leader or not; the batches are there if they were asked for.
+    pub async fn read_replica(
+        &self,
+        node: NodeId,
+        request: ReadReplicaRequest,
+    ) -> Result<(ReplicaRange, Bytes), Error> {
+        let deadline = Instant::now() + self.cluster.deadline;
+        let view = self.cluster.view();
+        let broker = view.brokers.get(&node);
+        let broker =
+            broker.ok_or_else(|| Error::Protocol(format!("no broker has the id {node}")))?;
+        let asked = self.cluster.peers.call::<_, ReadReplicaReply>(
+            &broker.endpoints.client,
+            Kind::ClientReadReplica,
+            &request,
+            Bytes::new(),
+            deadline.saturating_duration_since(Instant::now()),
+        );
+        let (reply, bytes) =
+            asked.await.map_err(|error| failed_at(&broker.endpoints.client, &error))?;
+        Ok((reply.result?, bytes))
+    }
+}
+
+#[doc(hidden)]
+impl Admin {
+    /// What each offset of a group counts towards `max.broker.group.offsets`.
+    pub async fn offset_weights(
+        &self,
+        group: &str,
+        is_share: bool,
+    ) -> Result<BTreeMap<TopicPartition, u64>, Error> {
+        if is_share {
+            return Ok(self.share_progress(group).await?.into_keys().map(|id| (id, 1)).collect());
+        }
+        let fetched = fetch_offsets(&mut Exchange::new(self.cluster.clone()), group, false).await?;
+        let mut weights = BTreeMap::new();
+        for topic in fetched.groups.iter().flat_map(|group| &group.topics) {
+            for row in &topic.partitions {
+                let partition = row.partition_index;
+                let id = TopicPartition { topic: topic.name.as_str().into(), partition };
+                weights.insert(id, weight(row.metadata.as_deref().unwrap_or_default()));
+            }
+        }
+        Ok(weights)
+    }
+
+    /// Unlike [`Admin::call_enveloped`], never asks two brokers at once, and a second only if the call `is_repeatable`.
+    pub async fn call_one_broker<R: DeserializeOwned>(
+        &self,
+        call: &Sealed,
+        within: Duration,
+        is_repeatable: bool,
+    ) -> Result<R, Error> {
+        let within = within.min(self.cluster.deadline);
+        let mut retry = Retry::until(Instant::now() + self.cluster.deadline);
+        loop {
+            let address = self.cluster.candidates().into_iter().next().ok_or(Error::NoAddress)?;
+            match self.call_enveloped_within(&address, call, within).await {
+                Err(error) if is_repeatable && error.is_unreachable() && retry.pause().await => {}
+                answer => return Ok(answer??),
+            }
+            // The broker that answers becomes the first candidate.
+            self.cluster.fetch(Some(Vec::new())).await?;
+        }
+    }
+
+    /// Sends a call that can be repeated to the partition's leader. It waits for one for `patience`, or else until the
+    /// client's deadline.
+    pub async fn call_leader<R: DeserializeOwned>(
+        &self,
+        (topic, partition): (&str, i32),
+        call: &Sealed,
+        patience: Option<Duration>,
+    ) -> Result<R, Error> {
+        self.cluster.topic_with(topic, partition).await?;
+        let deadline = Instant::now() + patience.unwrap_or(self.cluster.deadline);
+        let mut retry = Retry::until(deadline);
+        loop {
+            let view = self.cluster.view();
+            let answer = match view.leader(topic, partition) {
+                Some(leader) => self.call_enveloped_at(&leader.address, call).await,
+                None => Ok(Err(Refusal::new(ErrorCode::NotLeaderOrFollower, "it has no leader"))),
+            };
+            let error = match answer {
+                Ok(Ok(reply)) => return Ok(reply),
+                Ok(Err(refusal)) => refusal.into(),
+                Err(error) => error,
+            };
+            let is_moving = matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId));
+            if !(is_moving || error.is_unreachable()) || !retry.pause().await {
+                return Err(error);
+            }
+            let _ = timeout_at(deadline, self.cluster.refresh(&view)).await;
+        }
+    }
+
     /// Waits until `node`, which was elected, reports that the partition is available with its replica. At the deadline,
     /// returns the last reason.
-    #[doc(hidden)]
     pub async fn wait_until_served(
         &self,
         node: NodeId,
@@ -212,28 +234,5 @@ impl Admin {
                 return Err(reason);
             }
         }
-    }
-
-    /// Reads the replica that one broker has, leader or not; the batches are there if they were asked for.
-    pub async fn read_replica(
-        &self,
-        node: NodeId,
-        request: ReadReplicaRequest,
-    ) -> Result<(ReplicaRange, Bytes), Error> {
-        let deadline = Instant::now() + self.cluster.deadline;
-        let view = self.cluster.view();
-        let broker = view.brokers.get(&node);
-        let broker =
-            broker.ok_or_else(|| Error::Protocol(format!("no broker has the id {node}")))?;
-        let asked = self.cluster.peers.call::<_, ReadReplicaReply>(
-            &broker.endpoints.client,
-            Kind::ClientReadReplica,
-            &request,
-            Bytes::new(),
-            deadline.saturating_duration_since(Instant::now()),
-        );
-        let (reply, bytes) =
-            asked.await.map_err(|error| failed_at(&broker.endpoints.client, &error))?;
-        Ok((reply.result?, bytes))
     }
 }

@@ -45,8 +45,8 @@ impl FormatLevels {
     }
 }
 
+#[doc(hidden)]
 impl Admin {
-    #[doc(hidden)]
     pub async fn format_levels(&self) -> Result<FormatLevels, Error> {
         let brokers = self.cluster.fetch(Some(Vec::new())).await?.brokers;
         let mut asked = JoinSet::new();
@@ -69,7 +69,6 @@ impl Admin {
 
     /// Raises the cluster's format level to `level`, or with
     /// `validate_only` checks that it could be raised.
-    #[doc(hidden)]
     pub async fn finalize_format(
         &self,
         levels: &FormatLevels,

@@ -8,7 +8,7 @@ pub use tracing::field;
 /// The module paths whose target differs by more than the crate's name, each with its target. The first match applies.
 const RENAMED: &[(&str, &str)] = &[
     ("kontiki_cluster::backup", "kontiki::backup"),
-    ("kontiki_cluster", "kontiki::service::cluster"),
+    ("kontiki_cluster", "kontiki::cluster"),
     ("kontiki_net::properties", "kontiki::properties"),
     ("kontiki_net", "kontiki::net"),
     ("kontiki_node::admin", "kontiki::admin"),

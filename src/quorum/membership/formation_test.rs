@@ -51,7 +51,7 @@ async fn a_node_id_that_the_active_controller_has_is_refused_though_no_peer_is_l
     let mut config = QuorumConfig::new(directory, address(5));
     config.fault = Fault::new(|_| {});
     let transport = Transport::Router(Arc::new(LedByFour));
-    let quorum = Quorum::open_on(config, identity, transport).await.expect("opened");
+    let quorum = Quorum::open(config, identity, transport).await.expect("opened");
     let seeds = [(NodeId(1), address(1))];
     let formed = tasks::timeout(Duration::from_secs(30), quorum.form_or_join(&seeds)).await;
     let error = formed.expect("it does not wait").expect_err("the id is taken").to_string();

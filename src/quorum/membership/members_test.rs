@@ -42,7 +42,7 @@ async fn start(nodes: &Arc<Nodes>, home: &Path, node: i32) -> Quorum {
     let mut config = QuorumConfig::new(directory, address(node));
     config.fault = Fault::new(|_| {});
     let transport = Transport::Router(nodes.clone());
-    let quorum = Quorum::open_on(config, identity, transport).await.expect("opened");
+    let quorum = Quorum::open(config, identity, transport).await.expect("opened");
     nodes.0.lock().insert(address(node), quorum.clone());
     quorum.form_or_join(&[(NodeId(1), address(1))]).await.expect("a member");
     quorum

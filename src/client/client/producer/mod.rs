@@ -156,20 +156,6 @@ impl Producer {
         Self { cluster, config, buffer, waiting, topics, observer: None, is_idempotent }
     }
 
-    /// Takes no producer id, and sends each batch only once. Call it before the first send.
-    #[doc(hidden)]
-    pub fn without_retries(mut self) -> Self {
-        self.is_idempotent = false;
-        self
-    }
-
-    /// Sets the observer of [`Producer::send_tagged`]. Call it before the first send.
-    #[doc(hidden)]
-    pub fn observed_by(mut self, observer: Arc<dyn Observer>) -> Self {
-        self.observer = Some(observer);
-        self
-    }
-
     /// Queues a record. Waits while the buffer is full, or to learn of the topic.
     ///
     /// The order of records of one partition is the order in which these calls returned. Cancel safe: a cancelled call
@@ -178,12 +164,6 @@ impl Producer {
         let (waiter, outcome) = oneshot::channel();
         self.enqueue(record, Waiter::Delivery(waiter)).await?;
         Ok(Delivery { outcome })
-    }
-
-    /// As [`Producer::send`], but the outcome goes to the [`Observer`] with this tag.
-    #[doc(hidden)]
-    pub async fn send_tagged(&self, record: Record, tag: u64) -> Result<(), Error> {
-        self.enqueue(record, Waiter::Tag(tag)).await
     }
 
     async fn enqueue(&self, mut record: Record, waiter: Waiter) -> Result<(), Error> {
@@ -249,6 +229,26 @@ impl Producer {
     fn queues(&self) -> Vec<Arc<Queue>> {
         let topics = self.topics.lock();
         topics.values().flat_map(|topic| topic.by_partition.values().cloned()).collect()
+    }
+}
+
+#[doc(hidden)]
+impl Producer {
+    /// Takes no producer id, and sends each batch only once. Call it before the first send.
+    pub fn without_retries(mut self) -> Self {
+        self.is_idempotent = false;
+        self
+    }
+
+    /// Sets the observer of [`Producer::send_tagged`]. Call it before the first send.
+    pub fn observed_by(mut self, observer: Arc<dyn Observer>) -> Self {
+        self.observer = Some(observer);
+        self
+    }
+
+    /// As [`Producer::send`], but the outcome goes to the [`Observer`] with this tag.
+    pub async fn send_tagged(&self, record: Record, tag: u64) -> Result<(), Error> {
+        self.enqueue(record, Waiter::Tag(tag)).await
     }
 }
 
