@@ -1,8 +1,11 @@
 //! The migration of a cluster whose format level is below the oldest that this release serves.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
+use kontiki_control::controller::{ControllerCall, ControllerRequest};
 use kontiki_control::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN};
+use kontiki_quorum::Error;
 
 use crate::cluster::{Cluster, eventually};
 
@@ -153,6 +156,9 @@ async fn a_majority_follows_the_previous_release_and_leaves_the_level_to_it() {
         .await;
     }
     assert_eq!(cluster.converged().await.format_level(), OLD_LEVEL);
+    let call = ControllerCall::new("test", ControllerRequest::read_barrier());
+    let sent = cluster.node(1).quorum.submit(call, Duration::from_millis(200)).await;
+    assert!(matches!(sent, Err(Error::NoController(_))), "{sent:?}");
 
     replace(&mut cluster, 3, CURRENT).await;
     reach_level(&cluster, FORMAT_LEVEL_MIN).await;
@@ -160,4 +166,19 @@ async fn a_majority_follows_the_previous_release_and_leaves_the_level_to_it() {
         cluster.nodes().all(|node| node.quorum.obstacle().is_none()).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_founder_names_another_that_runs_the_previous_release() {
+    let mut cluster = Cluster::of(3);
+    cluster.open(1).await;
+    cluster.format_levels = PREVIOUS;
+    for node in [2, 3] {
+        cluster.open(node).await;
+    }
+    for node in cluster.nodes() {
+        let (quorum, seeds) = (node.quorum.clone(), cluster.seeds().to_vec());
+        tokio::spawn(async move { quorum.form_or_join(&seeds).await });
+    }
+    obstacle_naming(&cluster, 1, "node 2 runs 0.4.0; start all nodes of a new cluster").await;
 }

@@ -32,6 +32,9 @@ const PREVIOUS_RELEASE: &str = "0.4.0";
 const PAUSE: Duration = Duration::from_millis(250);
 /// A node that has only missed a finalisation catches up within this time, so a shorter wait is not logged.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
+/// How long no older binary must have answered before an old cluster is migrated. A running broker may need half a second
+/// to offer its connection to a controller that has just started, and a busy one a second to answer.
+const LISTEN_BEFORE_MIGRATING: Duration = Duration::from_secs(2);
 
 /// The oldest binary that answers, as far as it matters to a node below the floor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,20 +64,20 @@ impl Older {
     }
 }
 
-/// Why the cluster cannot be raised to the floor, with the remedy.
-fn obstacle(image: &MetadataImage, older: Older) -> Option<String> {
-    let remedy = format!(
-        "go back to the old binary and upgrade through {PREVIOUS_RELEASE}, with `kontiki cluster upgrade finalize`; \
-         or stop all nodes, and start each with this binary"
-    );
+/// Why the cluster cannot be raised to the floor, with the remedy. `is_founder` is true on an initial voter.
+fn obstacle(image: &MetadataImage, older: Older, is_founder: bool) -> Option<String> {
     let level = image.format_level();
     match older {
         Older::Incompatible(node) => Some(format!(
-            "node {node} runs a release before {PREVIOUS_RELEASE}, which this one cannot work with; {remedy}"
+            "node {node} runs a release before {PREVIOUS_RELEASE}, which this one cannot work with; {}",
+            remedy()
         )),
         Older::Previous(node) if !image.is_new() => Some(format!(
-            "format level {level} is too old for a rolling upgrade, and node {node} still runs {PREVIOUS_RELEASE}; \
-             run `kontiki cluster upgrade finalize` with that release, or stop all nodes and start each with this binary"
+            "format level {level} is too old for a rolling upgrade, and node {node} still runs {PREVIOUS_RELEASE}; {}",
+            remedy()
+        )),
+        Older::Previous(node) if is_founder => Some(format!(
+            "node {node} runs {PREVIOUS_RELEASE}; start all nodes of a new cluster with the same release"
         )),
         _ => {
             let acls = image.acls_of_groups_and_roles();
@@ -91,15 +94,22 @@ fn obstacle(image: &MetadataImage, older: Older) -> Option<String> {
     }
 }
 
+fn remedy() -> String {
+    format!(
+        "run {PREVIOUS_RELEASE} on all nodes and `kontiki cluster upgrade finalize` first, or stop all nodes and \
+         start each with this binary"
+    )
+}
+
 /// What `kontiki config check` says about a metadata directory that is too old for a rolling upgrade.
 pub fn warning(directory: &Path) -> Option<String> {
     read_identity(directory).ok()??.cluster?;
     let level = required_format_level(directory);
     (level < FORMAT_LEVEL_MIN.unsigned_abs()).then(|| {
         format!(
-            "{} is at format level {level}, which is too old for a rolling upgrade; upgrade through \
-             {PREVIOUS_RELEASE}, with `kontiki cluster upgrade finalize`, or stop all nodes and start each with this binary",
-            directory.display()
+            "{} is at format level {level}, which is too old for a rolling upgrade; {}",
+            directory.display(),
+            remedy()
         )
     })
 }
@@ -134,19 +144,20 @@ pub(super) async fn run(weak: Weak<Inner>) {
 /// A wait for the migration, which logs each obstacle once.
 struct Wait {
     began: Instant,
+    /// When the wait began, or last met an obstacle.
+    clear_since: Instant,
     logged: Option<String>,
 }
 
 impl Wait {
     fn new() -> Self {
-        Self { began: time::now(), logged: None }
+        Self { began: time::now(), clear_since: time::now(), logged: None }
     }
 
     fn report(&mut self, obstacle: Option<String>) {
-        if let Some(reason) = &obstacle
-            && self.logged != obstacle
-            && time::now() - self.began > QUIET_WAIT
-        {
+        let Some(reason) = &obstacle else { return };
+        self.clear_since = time::now();
+        if self.logged != obstacle && time::now() - self.began > QUIET_WAIT {
             warn!(reason, "this node waits and changes nothing");
             self.logged = obstacle;
         }
@@ -156,6 +167,10 @@ impl Wait {
 impl Inner {
     fn floor(&self) -> i16 {
         *self.config.format_levels.start()
+    }
+
+    pub(super) fn is_below_floor(&self) -> bool {
+        self.images.borrow().format_level() < self.floor()
     }
 
     /// Commits the level if this node leads and nothing is in the way. Returns after a pause or a change of leader.
@@ -173,9 +188,13 @@ impl Inner {
             };
             // Until the node has a cluster, `wait_for_compatible_peers` asks.
             if self.config.directory.cluster_id().is_some() {
+                let has_listened = self.images.borrow().is_new()
+                    || time::now() - wait.clear_since >= LISTEN_BEFORE_MIGRATING;
                 let older = self.check_peers().await;
                 let obstacle = self.gate.state().migration;
-                if let (Some(term), Older::None, None) = (term, older, &obstacle) {
+                if let (Some(term), Older::None, None) = (term, older, &obstacle)
+                    && has_listened
+                {
                     self.commit_level(term).await;
                 }
                 wait.report(obstacle);
@@ -219,21 +238,23 @@ impl Inner {
         addresses.extend(image.brokers.values().map(|it| it.registration.endpoints.peer.clone()));
         addresses.remove(&self.peer);
         let answers = join_all(addresses.iter().map(|address| self.introduce(address))).await;
-        let own = &self.config.format_levels;
-        let found = answers.into_iter().flatten();
-        let older = found.map(|it| Older::of(it.node.node_id, it.format_level_max(), own)).min();
+        let answered = answers.iter().flatten().map(|it| (it.node.node_id, it.format_level_max()));
+        let callers = self.contacts.profiles();
+        let found = answered.chain(callers.iter().map(|(node, it)| (*node, it.format_level_max)));
+        let older = found.map(|(node, it)| Older::of(node, it, &self.config.format_levels)).min();
         let (older, image) = (older.unwrap_or_default(), self.images.borrow().clone());
         if image.format_level() >= self.floor() {
             return Older::None;
         }
-        self.gate.update(|state| (state.older, state.migration) = (older, obstacle(&image, older)));
+        let obstacle = obstacle(&image, older, self.is_founder());
+        self.gate.update(|state| (state.older, state.migration) = (older, obstacle));
         older
     }
 
-    /// Keeps a node without a cluster from forming or joining one with a binary that lacks the floor.
+    /// Keeps a node from forming or joining a cluster with a binary that lacks the floor.
     pub(super) async fn wait_for_compatible_peers(&self) {
         let mut wait = Wait::new();
-        while !self.check_peers().await.allows_raft() {
+        while self.is_below_floor() && !self.check_peers().await.allows_raft() {
             wait.report(self.gate.state().migration);
             tasks::sleep(PAUSE).await;
         }
@@ -271,7 +292,7 @@ mod tests {
                 permission: AclPermission::Allow,
             };
             apply(&mut image, vec![MetadataRecord::Security(SecurityRecord::Acl(acl))]);
-            let obstacle = obstacle(&image, Older::None);
+            let obstacle = obstacle(&image, Older::None, true);
             assert_eq!(obstacle.is_some(), waits);
             assert!(obstacle.is_none_or(|it| it.starts_with("the ACLs of Group:staff have no")));
         }

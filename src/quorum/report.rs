@@ -116,7 +116,7 @@ impl Inner {
         inquiry: Inquiry,
         within: Duration,
     ) -> Result<Answered, Unanswered> {
-        let leader = self.leader().filter(|_| self.gate.is_confirmed());
+        let leader = self.leader().filter(|_| self.may_ask_controller());
         let (id, leader) = leader.ok_or(Unanswered::NotController)?;
         if id == self.me {
             return self.answer(inquiry).await;

@@ -123,7 +123,7 @@ impl Inner {
                     | ControllerRequest::AllocateProducerIds { .. } => self.answering_controller(),
                     _ => known,
                 };
-                let attempt = match leader.filter(|_| self.gate.is_confirmed()) {
+                let attempt = match leader.filter(|_| self.may_ask_controller()) {
                     Some((id, _)) if id == self.me => self.ask_here(call.clone(), left).await,
                     Some((id, member)) => {
                         self.ask_there(known_id.unwrap_or(id), &member.peer, &call, left).await
@@ -143,6 +143,11 @@ impl Inner {
                 }
             }
         })
+    }
+
+    /// Below the floor, the controller is of an older release, and would not do what this node expects of a request.
+    pub(super) fn may_ask_controller(&self) -> bool {
+        self.gate.is_confirmed() && !self.is_below_floor()
     }
 
     async fn ask_here(&self, call: ControllerCall, within: Duration) -> Attempt {

@@ -106,6 +106,9 @@ impl Quorum {
     pub async fn enter(&self, voters: &[(NodeId, HostPort)]) -> Result<(), Error> {
         self.become_member(voters).await?;
         self.inner.wait_for_floor().await?;
+        if let Some(plan) = self.inner.plan.get() {
+            self.inner.settle_roles(plan);
+        }
         self.inner.record_format_levels().await
     }
 
@@ -128,9 +131,7 @@ impl Quorum {
                 seeds.entry(member.node.node_id).or_insert_with(|| address.clone());
             }
         }
-        inner.form_or_join(&Vec::from_iter(seeds)).await?;
-        inner.settle_roles(plan);
-        Ok(())
+        inner.form_or_join(&Vec::from_iter(seeds)).await
     }
 }
 
@@ -287,7 +288,7 @@ impl Inner {
         }
     }
 
-    fn is_founder(&self) -> bool {
+    pub(crate) fn is_founder(&self) -> bool {
         let mut founders = self.config.directory.cluster().into_iter().flat_map(|it| it.voters);
         founders.any(|voter| voter.directory_id == self.identity.directory_id)
     }

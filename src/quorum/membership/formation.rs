@@ -64,10 +64,11 @@ impl Inner {
                 tasks::sleep(RETRY).await;
             }
         }
+        Box::pin(self.wait_for_compatible_peers()).await;
         let cluster = self.config.directory.cluster().expect("known since the loop above");
         self.identity.set_cluster_id(cluster.cluster_id);
         let is_voter = cluster.voters.iter().any(|voter| self.is_me(voter));
-        self.gate.wait_for(|gate| gate.follows && gate.older.allows_raft()).await;
+        self.gate.wait_for(|gate| gate.follows).await;
         let is_forming =
             !self.gate.state().cluster_has_log && !set_aside::exists(self.config.directory.path());
         // A cluster that has grown from this node alone was initialised long ago.
