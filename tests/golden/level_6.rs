@@ -5,6 +5,8 @@ use std::fs;
 use std::net::TcpListener;
 use std::ops::Range;
 
+use kontiki_control::metadata::FORMAT_LEVEL_MIN;
+
 use crate::files_under;
 use crate::harness::eventually;
 use crate::level_5::{assert_config, records, rows};

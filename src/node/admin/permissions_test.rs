@@ -142,7 +142,7 @@ async fn refused_deletion(policy: &Policy, target: &str) -> [serde_json::Value; 
     let node = FakeNode::new();
     let service = Service::new(node.clone(), policy.clone());
     let request = Request::delete(format!("/v1/topics/{target}")).body(Full::new(Bytes::new()));
-    let front = Front { service, ..Front::from(&node.api()) };
+    let front = Front { service, ..node.front() };
     let response = handle(front, &Routes::new(), request.unwrap()).await;
     let body = response.into_body().collect().await.unwrap().to_bytes();
     let problem: serde_json::Value = serde_json::from_slice(&body).unwrap();

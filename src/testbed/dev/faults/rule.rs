@@ -1,7 +1,6 @@
 //! Validates a fault of `kontiki dev fault`, and selects the requests that it applies to.
 
 use std::num::NonZeroU64;
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use kontiki_protocol::protocol::kafka::Api;
