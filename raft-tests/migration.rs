@@ -101,7 +101,9 @@ async fn a_majority_waits_while_an_incompatible_binary_answers() {
     let before = cluster.node(1).status();
 
     // The old release goes on with another node, while node 1 gets none of its entries.
-    replace(&mut cluster, 2, OLD).await;
+    for node in [2, 3] {
+        replace(&mut cluster, node, OLD).await;
+    }
     eventually("a new term has its first entry", async || {
         let leader = cluster.node(2).status();
         (leader.term > before.term && leader.applied_index > before.last_log_index).then_some(())

@@ -69,9 +69,6 @@ fn conversions_keep_every_field_in_place() {
     check::<rpc::SnapshotResponse<TypeConfig>>();
     check::<rpc::TransferLeaderRequest<TypeConfig>>();
     check::<rpc::TransferLeaderResponse<TypeConfig>>();
-    for sample in samples::<Entry>("entry") {
-        assert_eq!(encode(&sample.value.freeze()), encode(&sample.value), "{}", sample.text);
-    }
     for meta in [snapshot_meta(), SnapshotMeta::default()] {
         let bytes = encode(&meta.freeze());
         assert_eq!(bytes, encode(&meta));

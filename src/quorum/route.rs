@@ -99,8 +99,7 @@ impl Inner {
         Box::pin(async move {
             let deadline = time::now() + within;
             let registration_deadline = time::now() + REGISTRATION_WAIT_MAX.min(within / 2);
-            let level = call.request.format_level();
-            if let Err(refusal) = require_level(&self.images.borrow(), level) {
+            if let Err(refusal) = require_level(&self.images.borrow(), call.request.format_level()) {
                 return Ok(Err(refusal));
             }
             // Such a request is never applied, so the next controller can be asked when one freezes or dies.

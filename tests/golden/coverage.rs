@@ -30,9 +30,10 @@ const JSON_MODULES: [&str; 18] = [
     "src/tools",
     "src/verify/checker",
 ];
-/// The types that need no golden bytes: `Outcome` never leaves its process, the two wrappers add no bytes, and only
-/// tests send `Unfinalized`.
-const WITHOUT_LAYOUT: [&str; 4] = ["Outcome", "Proposal", "Frozen", "Unfinalized"];
+/// The types that need no golden bytes: `Outcome` never leaves its process, the two wrappers add no bytes, only
+/// tests send `Unfinalized`, and the last two are encoded as their sentences.
+const WITHOUT_LAYOUT: [&str; 6] =
+    ["Outcome", "Proposal", "Frozen", "Unfinalized", "AbsenceReason", "ProbeFailure"];
 
 #[test]
 fn every_stored_or_sent_type_has_golden_bytes() {

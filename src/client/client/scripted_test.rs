@@ -309,8 +309,9 @@ impl World {
             {
                 Answer::Silence
             }
+            // The only enveloped call here asks for the coordinators, of which there are none yet.
             crate::protocol::envelope::FRAME_KIND => {
-                reply(frame, &Err::<(), _>(Refusal::new(ErrorCode::UnsupportedVersion, "scripted")))
+                reply(frame, &Ok::<Vec<NodeId>, Refusal>(Vec::new()))
             }
             Kind::Controller => self.change(frame),
             Kind::ClientProduce => self.produce(me, frame),

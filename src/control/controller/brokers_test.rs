@@ -79,15 +79,19 @@ fn all_die_and_come_back_cleanly() {
         world.register(node_id, 1, previous).unwrap();
     }
     world.unfence(1).unwrap();
+    world.report_log(1, (1, 0), 5);
     assert_eq!(world.partition(1, 0).leader, NodeId::NONE, "it misses what 2 and 3 committed");
-    world.unfence(3).unwrap();
-    assert_eq!(summary(world.partition(1, 0)), (3, vec![3], vec![2], 4, 4));
-    world.unfence(2).unwrap();
-    assert_eq!(world.partition(1, 0).leader, NodeId(3), "leaders do not move needlessly");
+    for node_id in [3, 2] {
+        world.unfence(node_id).unwrap();
+        assert_eq!(world.partition(1, 0).leader, NodeId::NONE, "its log has not been compared");
+        world.report_log(node_id, (1, 0), 10);
+    }
+    let partition = world.partition(1, 0);
+    assert_eq!((partition.leader, partition.recovery), (NodeId(2), LeaderRecovery::Recovered));
 }
 
 #[test]
-fn all_die_uncleanly_and_the_last_leader_leads() {
+fn all_die_uncleanly_and_the_longest_log_leads() {
     let mut world = World::new(3);
     world.create("a", 1, &[&[1, 2, 3]]);
     for node_id in [3, 2, 1] {
@@ -96,8 +100,9 @@ fn all_die_uncleanly_and_the_last_leader_leads() {
     for node_id in [1, 2, 3] {
         world.register(node_id, 1, BrokerEpoch::NONE).unwrap();
     }
-    for node_id in [3, 2, 1] {
+    for (node_id, end_offset) in [(3, 5), (2, 10), (1, 11)] {
         world.unfence(node_id).unwrap();
+        world.report_log(node_id, (1, 0), end_offset);
     }
     let partition = world.partition(1, 0);
     assert_eq!((partition.leader, partition.recovery), (NodeId(1), LeaderRecovery::Recovering));
@@ -250,7 +255,7 @@ fn a_broker_without_a_log_directory_that_it_had_is_no_eligible_leader() {
 
 /// Its log is empty now, and the others would give up what they still have.
 #[test]
-fn who_led_last_does_not_lead_with_a_new_disk_unless_it_has_the_only_replica() {
+fn who_led_last_does_not_lead_with_a_new_disk_unless_an_operator_elects_it() {
     type Way = fn(&mut World);
     let ways: [(&str, Way); 3] = [
         ("it was fenced", |world| world.fence(3)),
@@ -282,11 +287,13 @@ fn who_led_last_does_not_lead_with_a_new_disk_unless_it_has_the_only_replica() {
         world.unfence(2).unwrap();
         world.unfence(3).unwrap();
         assert_eq!(world.partition(1, 0).leader, NodeId::NONE, "{name}");
-        assert_eq!(world.partition(1, 1).leader, NodeId(3), "{name}");
-        let partitions = Some(vec![TopicIdPartition { topic_id: uuid(1), partition: 0 }]);
-        let leader = Some(NodeId(2));
-        world.call(ControllerRequest::ElectUnclean { partitions, leader }).unwrap();
-        assert_eq!(world.partition(1, 0).leader, NodeId(2), "{name}");
+        assert_eq!(world.partition(1, 1).leader, NodeId::NONE, "{name}");
+        for (partition, leader) in [(0, NodeId(2)), (1, NodeId(3))] {
+            let partitions = Some(vec![TopicIdPartition { topic_id: uuid(1), partition }]);
+            let request = ControllerRequest::ElectUnclean { partitions, leader: Some(leader) };
+            world.call(request).unwrap();
+            assert_eq!(world.partition(1, partition).leader, leader, "{name}");
+        }
     }
 }
 

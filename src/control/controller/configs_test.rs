@@ -34,6 +34,11 @@ fn world() -> World {
     world
 }
 
+/// The records of the last batch, without the rows that note the replaced values.
+fn without_notes(world: &World) -> Vec<&MetadataRecord> {
+    world.last_records().iter().filter(|record| record.row_change().is_none()).collect()
+}
+
 #[test]
 fn configs_are_set_and_deleted() {
     let mut world = world();
@@ -47,7 +52,7 @@ fn configs_are_set_and_deleted() {
     alter(&mut world, topic("a"), &[("segment.ms", ConfigOperation::Delete)]).unwrap();
     let expected =
         MetadataRecord::Config { resource: topic("a"), key: "segment.ms".to_owned(), value: None };
-    assert_eq!(world.last_records(), [expected]);
+    assert_eq!(without_notes(&world), [&expected]);
     alter(&mut world, ConfigResource::Cluster, &[("log.roll.ms", set("8"))]).unwrap();
     assert_eq!(world.image.topic_config("a", NodeId(1)).segment_ms, 8);
     alter(&mut world, ConfigResource::Broker(NodeId(2)), &[("log.roll.ms", set("7"))]).unwrap();
@@ -129,11 +134,11 @@ fn eligible_leaders_follow_the_minimum_isr() {
     assert_eq!(world.partition(1, 0).elr, nodes(&[2]));
     alter(&mut world, topic("a"), &[("min.insync.replicas", set("1"))]).unwrap();
     assert_eq!(world.partition(1, 0).elr, nodes(&[]), "1 commits alone from now on");
-    assert_eq!(world.last_records().len(), 2);
+    assert_eq!(without_notes(&world).len(), 2);
     let batches = world.log.len();
     alter(&mut world, ConfigResource::Cluster, &[("min.insync.replicas", set("3"))]).unwrap();
     assert_eq!(world.log.len(), batches + 1);
-    assert_eq!(world.last_records().len(), 1, "the topic has its own");
+    assert_eq!(without_notes(&world).len(), 1, "the topic has its own");
 }
 
 #[test]

@@ -333,10 +333,14 @@ fn check_state(image: &MetadataImage) {
         }
         if let Some(leader) = partition.leader.known() {
             assert!(image.can_serve(leader, id), "{id:?} is led by {leader}");
-            assert!(partition.last_known_elr.is_empty());
+            assert!(
+                partition.last_known_elr.is_empty() || partition.isr.len() < min_isr,
+                "{id:?} has unverified replicas beside a full ISR: {partition:?}"
+            );
+            assert!(partition.isr.iter().all(|node| !image.is_unverified(partition, *node)));
         } else {
             let complete = partition.isr.iter().chain(&partition.elr);
-            let candidates: Vec<_> = complete.filter(|node| image.can_serve(**node, id)).collect();
+            let candidates: Vec<_> = complete.filter(|node| image.can_serve(**node, id) && !image.is_unverified(partition, **node)).collect();
             assert!(candidates.is_empty(), "{id:?} has no leader, beside {candidates:?}");
         }
     }

@@ -87,7 +87,7 @@ fn a_follower_leaves_the_isr() {
             acceptable: &[1],
             unclean: Some(2),
             min_isr: 2,
-            expected: Some(state(1, &[1], &[], &[])),
+            expected: Some(state(1, &[1], &[], &[2])),
             leader_epoch_grows: false,
         },
     );

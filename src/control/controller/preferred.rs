@@ -275,15 +275,18 @@ mod tests {
             )],
         }];
         world.call(ControllerRequest::AlterConfigs { changes, validate_only: false }).unwrap();
-        assert_eq!(leaders(&world), [2, 2], "in the batch that switched it on");
-        // And at once from then on, but never because somebody leaves in good order.
+        world.report_log(2, (7, 1), 5);
+        assert_eq!(leaders(&world), [2, 2], "as soon as it has reported its log");
+        // And likewise from then on, but never because somebody leaves in good order.
         world.unfence(3).unwrap();
         let (node_id, broker_epoch) = (NodeId(2), world.epoch(2));
         world.run(DecisionRequest::BeginControlledShutdown { node_id, broker_epoch }).unwrap();
         assert_eq!(leaders(&world), [-1, -1]);
         world.fence(2);
+        (0..2).for_each(|partition| world.report_log(3, (7, partition), 3));
         assert_eq!(leaders(&world), [3, 3]);
 
+        world.keep_no_deleted_topics();
         let topics = vec![TopicSelector::Name("t".to_owned())];
         world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
         assert!(world.image.unclean.is_empty());

@@ -124,15 +124,17 @@ fn cancel(old: &PartitionImage) -> Result<PartitionImage, Refusal> {
 
 /// Who is no replica any more is not in sync any more, and deletes its log. As many stay that have everything as an
 /// acknowledgement promised, or all if there are fewer (10). And somebody stays who may lead: of those in sync, or if there
-/// are none, of the eligible leaders, or else who led last.
+/// are none, of the eligible leaders, or else of those whose brokers have restarted. Only a comparison tells which of the
+/// last have everything, so then they count as the copies.
 fn keep_copies(
     old: &PartitionImage,
     mut wanted: PartitionImage,
     min_isr: usize,
 ) -> Result<PartitionImage, Refusal> {
     let staying = |nodes: &[NodeId]| nodes.iter().filter(|n| wanted.replicas.contains(n)).count();
-    let copies = old.isr.len() + old.elr.len();
-    let has_copies = staying(&old.isr) + staying(&old.elr) >= copies.min(min_isr);
+    let complete = [&old.isr[..], &old.elr].concat();
+    let copies = if complete.is_empty() { &old.last_known_elr } else { &complete };
+    let has_copies = staying(copies) >= copies.len().min(min_isr);
     let leading = [&old.isr, &old.elr, &old.last_known_elr].into_iter().find(|it| !it.is_empty());
     if !has_copies || leading.is_some_and(|nodes| staying(nodes) == 0) {
         return refuse(

@@ -169,7 +169,10 @@ fn a_cancel_that_would_lose_records_is_refused() {
     world.register(4, 1, BrokerEpoch::NONE).unwrap();
     assert_eq!(world.partition(1, PARTITION).elr, []);
     assert_eq!(ask(&mut world, None), ErrorCode::InvalidReplicaAssignment);
-    world.unfence(4).unwrap();
+    for (node_id, end_offset) in [(1, 5), (2, 3), (3, 3), (5, 3), (4, 10)] {
+        world.unfence(node_id).unwrap();
+        world.report_log(node_id, (1, PARTITION), end_offset);
+    }
     assert_eq!(shown(&world).4, 4);
 }
 
@@ -255,9 +258,10 @@ fn a_throttle_of_kafkas_tools_stays_until_they_remove_it() {
     assert_eq!(configs(&world), Vec::<String>::new());
 
     alter(&mut world, ConfigOperation::Set("0:1".to_owned()));
+    world.keep_no_deleted_topics();
     let topics = vec![crate::controller::TopicSelector::Name("a".into())];
     world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
-    assert_eq!(configs(&world), Vec::<String>::new());
+    assert_eq!(configs(&world), ["topic.undelete.window.ms=0"]);
 }
 
 /// Whoever wants a throttle sets it before the move.

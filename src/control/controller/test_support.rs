@@ -1,18 +1,20 @@
 //! A controller without a quorum, for tests: decides, and replays at once.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{
     ClusterDefaults, ControllerCall, ControllerReply, ControllerRequest, CreatableTopic,
     DecisionContext, DecisionRequest, Liveness, LivenessConfig, Refusal, RegisterBrokerRequest,
-    Turn,
+    LogPosition, Provenance, ReportLogsRequest, Turn,
 };
+use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::metadata::test_support::{batch, empty_image, partition, registration, topic_records, uuid};
 use crate::metadata::{
     MetadataBatch, MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage, Replayed,
 };
 use crate::protocol::ErrorCode;
-use crate::types::{BrokerEpoch, NodeId, TopicIdPartition};
+use crate::types::{BrokerEpoch, ConfigResource, LeaderEpoch, NodeId, TopicIdPartition};
 
 pub(super) struct World {
     pub(super) image: MetadataImage,
@@ -150,6 +152,30 @@ impl World {
         let batch = batch(&self.image, vec![record]);
         assert_eq!(self.image.replay(self.image.index + 1, &batch), Ok(Replayed::Applied));
         self.log.push(batch);
+    }
+
+    /// A broker reports its log of a leaderless partition, which ends at `end_offset`.
+    pub(super) fn report_log(&mut self, node_id: i32, (id, partition): (u8, i32), end_offset: i64) {
+        let log = LogPosition {
+            partition: TopicIdPartition { topic_id: uuid(id), partition },
+            leader_epoch: self.partition(id, partition).leader_epoch,
+            start_offset: 0,
+            high_watermark: 0,
+            end_offset,
+            epochs: vec![(LeaderEpoch(0), 0)],
+            provenance: Provenance::default(),
+            is_lost: false,
+        };
+        let (broker_epoch, logs) = (self.epoch(node_id), vec![log]);
+        let request = ReportLogsRequest { node_id: NodeId(node_id), broker_epoch, logs };
+        self.liveness.log_reports.on_report(&self.image, &request, Duration::ZERO);
+        self.call(ControllerRequest::ReportLogs(request)).unwrap();
+    }
+
+    /// From now on a deleted topic is removed at once.
+    pub(super) fn keep_no_deleted_topics(&mut self) {
+        let configs = self.image.configs.entry(ConfigResource::Cluster).or_default();
+        configs.insert(UNDELETE_WINDOW.to_owned(), "0".to_owned());
     }
 
     pub(super) fn partition(&self, id: u8, partition: i32) -> &PartitionImage {

@@ -237,6 +237,7 @@ fn topics_are_deleted_by_name_or_id() {
         TopicSelector::Id(uuid(3)),
         TopicSelector::Name("c".to_owned()),
     ];
+    world.keep_no_deleted_topics();
     let reply = world.call(ControllerRequest::DeleteTopics { topics });
     let Ok(ControllerReply::DeleteTopics { results, index }) = reply else { panic!("{reply:?}") };
     let codes: Vec<_> =

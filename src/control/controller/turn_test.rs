@@ -126,7 +126,7 @@ fn a_copy_of_a_change_changes_nothing_and_gets_the_same_answer() {
     let topics = vec![TopicSelector::Name("a".to_owned())];
     world.run(change(11, ControllerRequest::DeleteTopics { topics })).unwrap();
     assert_eq!(created(world.run(create)), first);
-    assert!(world.image.topics.is_empty());
+    assert_eq!(world.image.live_topics().count(), 0);
 }
 
 #[test]

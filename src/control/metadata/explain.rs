@@ -579,6 +579,6 @@ mod tests {
         let explanation = explain(&[], &[], NodeId::NONE.0, &[]);
         assert!(explanation.waits_for[0].starts_with("an operator"), "{explanation:?}");
         let way_out = "kontiki partition recover t 0 --dry-run";
-        assert!(explanation.advice[0].contains(way_out), "{explanation:?}");
+        assert!(explanation.advice[1].contains(way_out), "{explanation:?}");
     }
 }

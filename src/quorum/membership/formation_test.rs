@@ -25,7 +25,9 @@ impl Router for LedByFour {
                 let (node_id, directory_id) = (NodeId(1), Uuid([1; 16]));
                 let voters = vec![FormedVoter { node_id, directory_id, peer: to }];
                 let cluster = Some(FormedCluster { cluster_id: Uuid([9; 16]), voters });
-                Ok(Reply::new(&FormReply { node_id, directory_id, cluster }))
+                // An introduction is answered with the caller's own profile, so with its release.
+                let reply = Reply::new(&FormReply { node_id, directory_id, cluster });
+                Ok(Reply { payload: frame.payload, ..reply })
             }
             (1, Kind::Join) => Ok(Reply::new(&JoinReply::NotLeader { leader: Some(address(4)) })),
             (4, _) => {

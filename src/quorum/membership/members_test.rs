@@ -69,8 +69,10 @@ async fn a_change_that_was_left_half_way_is_finished() {
     let (nodes, home) = (Arc::<Nodes>::default(), tempfile::tempdir().expect("a directory"));
     let one = start(&nodes, home.path(), 1).await;
     let two = start(&nodes, home.path(), 2).await;
+    let three = start(&nodes, home.path(), 3).await;
     let raft = &one.inner.raft;
-    let voters = BTreeSet::from([one.inner.me, two.inner.me]);
+    // Adding one voter would take a single entry.
+    let voters = BTreeSet::from([one.inner.me, two.inner.me, three.inner.me]);
     tokio::select! {
         biased; // Whoever makes the change is gone before its second entry.
         () = memberships(raft, 2) => {}
@@ -80,6 +82,7 @@ async fn a_change_that_was_left_half_way_is_finished() {
     finished.expect("one membership is in force");
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
     assert_eq!(members.voter_ids().collect::<BTreeSet<_>>(), voters);
+    three.halt().await;
     two.halt().await;
     one.halt().await;
 }

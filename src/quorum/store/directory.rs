@@ -352,7 +352,7 @@ mod tests {
         assert!(matches!(emptied, Err(Error::Emptied { .. })), "{emptied:?}");
 
         let mut bytes = fs::read(path.join(IDENTITY_FILE)).expect("reads");
-        bytes[4..6].copy_from_slice(&9_u16.to_be_bytes());
+        bytes[4..6].copy_from_slice(&(FORMAT_LEVEL_MAX + 1).to_be_bytes());
         fs::write(path.join(IDENTITY_FILE), bytes).expect("writes");
         let newer = MetaDirectory::open_or_format(path, NodeId(1)).expect_err("newer");
         assert!(newer.to_string().contains("upgrade this node"), "{newer}");

@@ -64,7 +64,7 @@ same "$(values t --from '2026-01-08 22:10:05.123 +01:00')" a
 ends 0 '"a"' http GET '/v1/topics/t/records?from=2026-01-08%2022:10:05.123%20%2B01:00'
 for wrong in 1M 1,500s; do
   ends 2 'an age' kontiki consume t --from $wrong
-  ends 2 'a duration' kontiki topic config t --set retention.ms=$wrong
+  ends 1 'a duration' kontiki topic config t --set retention.ms=$wrong
 done
 "#,
     );

@@ -1,7 +1,7 @@
 //! Elections that compare logs, for partitions of which no complete replica stayed up (KIP-966).
 //!
-//! A restarted broker may be running on an old copy of its disk. From version 2 of the cluster's formats (its format
-//! level) on, its eligible leader replicas are therefore *unverified*: they are listed in `last_known_elr` too, and
+//! A restarted broker may be running on an old copy of its disk. Its eligible leader replicas are therefore
+//! *unverified*: they are listed in `last_known_elr` too, and
 //! lead only after a comparison. Brokers report the log positions of leaderless partitions (`position`), the controller
 //! collects them (`reports`) and picks a leader once the evidence suffices (`choice`). `docs/recovery.md` has the
 //! rules.

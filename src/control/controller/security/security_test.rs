@@ -280,7 +280,11 @@ fn only_snapshots_carry_the_tables_and_config_requests_cannot_reach_them() {
         assert_eq!(text.matches("[hidden]").count(), 3, "{text}");
     }
     let (image, public) = (world.image.clone(), world.image.without_security());
-    assert_eq!((image.configs.len(), public.configs.len()), (2, 0));
+    assert_eq!(
+        (image.configs.len(), public.configs.len()),
+        (3, 0),
+        "ACLs, users and their origins"
+    );
     assert_eq!(format!("{image:?}"), format!("{public:?}"));
     assert_eq!(codec::encode(&image), codec::encode(&public));
     assert_eq!(MetadataImage::from_snapshot(&image.to_snapshot()).as_ref(), Ok(&image));

@@ -200,6 +200,7 @@ fn a_deleted_topic_leaves_a_purge_and_frees_the_bucket() {
         send(&mut world, &ChangeTiers::ForgetBucket).unwrap_err().code,
         ErrorCode::PolicyViolation
     );
+    world.keep_no_deleted_topics();
     world
         .call(ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Id(ID.topic_id)] })
         .unwrap();
@@ -224,6 +225,7 @@ fn a_topic_counts_as_compacted_until_it_is_deleted_wherever_its_policy_was_set()
             assert_eq!(world.image.was_ever_compacted(ID.topic_id), is_compacted, "{resource:?}");
             assert_eq!(world.image.rows::<OnceCompacted>().iter().count(), rows, "{resource:?}");
         }
+        world.keep_no_deleted_topics();
         let topics = vec![TopicSelector::Id(ID.topic_id)];
         world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
         assert!(world.image.rows::<OnceCompacted>().is_empty());

@@ -148,6 +148,7 @@ mod tests {
     #[test]
     fn a_deleted_topic_gets_no_hint() {
         let mut image = image_with_topic("t", 1);
+        image.features = crate::metadata::test_support::empty_image().features;
         let topic_id = image.topic("t").expect("created").topic_id;
         let row = SoftDeletion {
             name: "t".into(),

@@ -2,19 +2,8 @@
 
 use crate::coordinator::group::Caller;
 use crate::coordinator::group::test_support::{Bench, GROUP};
-use crate::metadata::test_support::apply;
-use crate::metadata::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataRecord};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::*;
-
-pub(super) fn bench() -> Bench {
-    let mut bench = Bench::quick();
-    apply(
-        &mut bench.image,
-        vec![MetadataRecord::FeatureLevel { name: FORMAT_FEATURE.into(), level: FORMAT_LEVEL_MAX }],
-    );
-    bench
-}
 
 /// Sends a heartbeat for `member`. With epoch 0 the member joins and subscribes to topic `t`, which has four
 /// partitions.
@@ -55,7 +44,7 @@ fn described(bench: &mut Bench) -> Vec<(String, Vec<i32>)> {
 
 #[test]
 fn a_new_member_gets_its_share_after_the_assignment_interval() {
-    let mut bench = bench();
+    let mut bench = Bench::quick();
     let first = beat(&mut bench, "a", 0).unwrap();
     assert_eq!(
         (first.member_epoch, first.heartbeat_interval_ms, partitions(&first)),
@@ -82,7 +71,7 @@ fn a_new_member_gets_its_share_after_the_assignment_interval() {
 
 #[test]
 fn members_outlive_a_failover_and_end_with_their_sessions() {
-    let mut bench = bench();
+    let mut bench = Bench::quick();
     for member in ["a", "b", "c", "d", "e", "f"] {
         bench.pass(1000);
         beat(&mut bench, member, 0).unwrap();
@@ -105,7 +94,7 @@ fn members_outlive_a_failover_and_end_with_their_sessions() {
 
 #[test]
 fn a_recreated_topic_is_assigned_under_its_new_id() {
-    let mut bench = bench();
+    let mut bench = Bench::quick();
     beat(&mut bench, "a", 0).unwrap();
     bench.pass(1000);
     bench.replace_topic();
@@ -114,12 +103,11 @@ fn a_recreated_topic_is_assigned_under_its_new_id() {
 }
 
 #[test]
-fn joins_are_refused_before_the_upgrade_beyond_the_size_limit_and_under_another_type() {
-    assert_eq!(beat(&mut Bench::quick(), "a", 0), Err(ErrorCode::UnsupportedVersion));
-    let mut full = bench();
+fn joins_are_refused_beyond_the_size_limit_and_under_another_type() {
+    let mut full = Bench::quick();
     (0..200).for_each(|number| drop(beat(&mut full, &number.to_string(), 0).unwrap()));
     assert_eq!(beat(&mut full, "more", 0), Err(ErrorCode::GroupMaxSizeReached));
-    let mut classic = bench();
+    let mut classic = Bench::quick();
     classic.stable(1);
     assert_eq!(beat(&mut classic, "a", 0), Err(ErrorCode::GroupIdNotFound));
 }

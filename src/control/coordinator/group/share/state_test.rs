@@ -1,6 +1,6 @@
 //! Tests of the durable state of share-partitions: which leader may write it, and what removes it.
 
-use super::members_test::{beat, bench};
+use super::members_test::beat;
 use crate::coordinator::group::test_support::{Bench, GROUP};
 use crate::coordinator::{Changes, StateMachine};
 use crate::metadata::test_support::{apply, partition};
@@ -43,7 +43,7 @@ fn write(sequence: i64, start_offset: i64) -> ShareStateAction {
 }
 
 fn at_offset_20() -> Bench {
-    let mut bench = bench();
+    let mut bench = Bench::quick();
     beat(&mut bench, "a", 0).unwrap();
     assert_eq!(call(&mut bench, 1, ShareStateAction::Load), Ok(Some(-1)));
     call(&mut bench, 1, write(2, 20)).unwrap();
@@ -66,7 +66,7 @@ fn starts(bench: &mut Bench, count: i32) -> Vec<i64> {
 fn an_added_partition_starts_at_its_first_record_however_the_group_comes_to_it() {
     for ways in 0..16 {
         let [has_read, is_empty, fails_over, beats] = [1, 2, 4, 8].map(|bit| ways & bit != 0);
-        let mut bench = if has_read { at_offset_20() } else { bench() };
+        let mut bench = if has_read { at_offset_20() } else { Bench::quick() };
         beat(&mut bench, "a", 0).unwrap();
         if is_empty {
             beat(&mut bench, "a", LEAVE_EPOCH).unwrap();
