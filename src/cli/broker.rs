@@ -95,7 +95,8 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
     match args.command {
         BrokerCommand::List => {
             let is_stale = session.warn_if_stale().await;
-            let mut brokers = service.list_brokers(context).await?;
+            let (mut brokers, warning) = service.list_brokers(context).await?;
+            warn(warning);
             brokers.iter_mut().filter(|_| is_stale).for_each(|it| it.mark_stale());
             let latest = service.describe_operation(context, None).await.ok();
             let running = latest.filter(|it| it.ended_ms.is_none());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{ClusterService, Result};
+use super::{ClusterService, Result, omission};
 use crate::client::ClusterView;
 use crate::service::counts::ReplicaCounts;
 use crate::service::hidden_topics::HiddenTopics;
@@ -55,10 +55,15 @@ impl BrokerSummary {
 
 impl ClusterService {
     /// Lists the registered brokers. Also returns a warning if the replica counts may be incomplete.
-    pub async fn list_brokers(&self, context: &RequestContext) -> Result<Vec<BrokerSummary>> {
+    pub async fn list_brokers(
+        &self,
+        context: &RequestContext,
+    ) -> Result<(Vec<BrokerSummary>, Option<String>)> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
         let view = self.visible_metadata(context).await?;
-        Ok(summaries(&view, &self.source.hidden_topics(context).await?))
+        let hidden = self.source.hidden_topics_if_told(context).await?;
+        let warning = omission(None).filter(|_| hidden.is_none());
+        Ok((summaries(&view, &hidden.unwrap_or_default()), warning))
     }
 }
 

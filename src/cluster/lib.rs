@@ -128,13 +128,16 @@ impl ClusterService {
     /// without Describe on the cluster always gets the warning, without the number of hidden topics.
     pub async fn omitted_topics(&self, context: &RequestContext) -> Result<Option<String>> {
         let is_told = self.may_describe(context, Resource::Cluster);
-        let hidden = self.source.hidden_topics(context).await?;
-        Ok(omission(is_told.then_some(&hidden)))
+        let hidden = self.source.hidden_topics_if_told(context).await?;
+        Ok(omission(hidden.filter(|_| is_told).as_ref()))
     }
 
-    /// The number of user topics that the caller may not describe.
-    pub(crate) async fn hidden_user_topics(&self, context: &RequestContext) -> Result<usize> {
-        self.source.hidden_topics(context).await.map(|it| it.user_topics)
+    /// The number of user topics that the caller may not describe. `None` if the caller may not know it.
+    pub(crate) async fn hidden_user_topics(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Option<usize>> {
+        Ok(self.source.hidden_topics_if_told(context).await?.map(|it| it.user_topics))
     }
 
     /// Checks that the caller may perform `operation` on `resource`, and returns the admin client with which to do so.

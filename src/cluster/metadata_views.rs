@@ -105,9 +105,9 @@ impl ClusterService {
                 }
             }
         }
-        let hidden = self.source.hidden_topics(context).await?;
-        warnings.extend(omission(Some(&hidden)).filter(|_| topic.is_none()));
-        let mut brokers = brokers::summaries(&view, &hidden);
+        let hidden = self.source.hidden_topics_if_told(context).await?;
+        warnings.extend(omission(hidden.as_ref()).filter(|_| topic.is_none()));
+        let mut brokers = brokers::summaries(&view, &hidden.unwrap_or_default());
         if !quorum.is_available {
             brokers.iter_mut().for_each(BrokerSummary::mark_stale);
         }

@@ -16,6 +16,7 @@ use super::{Error, Result};
 use crate::client::{Admin, ClusterView};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::Explanation;
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{FRAME_KIND, Sealed};
 use crate::protocol::native::{BrokerView, QuorumStatus};
 use crate::service::broker_probes::{BrokerProbes, ProbeBrokers};
@@ -104,6 +105,17 @@ impl Source {
         match self {
             Self::Remote(admin) => Box::pin(admin.call_enveloped(&CountHiddenTopics)).await,
             Self::Local { service, .. } => Ok(service.hidden_topics(context)),
+        }
+    }
+
+    /// As [`Source::hidden_topics`], for a caller who need not have Describe on the cluster. `None` if it lacks that.
+    pub(super) async fn hidden_topics_if_told(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Option<HiddenTopics>> {
+        match self.hidden_topics(context).await {
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(None),
+            counted => counted.map(Some),
         }
     }
 

@@ -166,10 +166,13 @@ impl ClusterService {
         let hidden = self.hidden_user_topics(context).await?;
         let is_wanted =
             |name: &str| InternalTopic::of_name(name).is_none() && selection.has_topic(name);
-        if hidden == 0 || !admin.may_hide_among(&selection.prefixes(), &is_wanted).await? {
+        if hidden == Some(0) || !admin.may_hide_among(&selection.prefixes(), &is_wanted).await? {
             return Ok(());
         }
-        let found = count(hidden, "topic");
+        let found = hidden.map_or_else(
+            || "may have topics".to_owned(),
+            |hidden| format!("has {}", count(hidden, "topic")),
+        );
         let advice = match request.scheduler {
             Some(_) => scheduled::UNAUTHENTICATED,
             None => {
@@ -177,7 +180,7 @@ impl ClusterService {
             }
         };
         Err(Error::Refused(format!(
-            "the cluster has {found} that this user may not describe, and the backup could lack them; {advice}"
+            "the cluster {found} that this user may not describe, and the backup could lack them; {advice}"
         )))
     }
 }

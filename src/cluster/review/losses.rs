@@ -117,8 +117,9 @@ impl ClusterService {
             .filter_map(|(topic, loss)| Some(format!("topic {}: {}", topic.name, loss?)));
         let named = Vec::from_iter(named);
         let parts = (!named.is_empty()).then(|| listed(named, "; "));
-        let hidden = (within(patience, self.hidden_user_topics(context)).await != Some(0))
-            .then(|| "it may delete records of topics that this user may not describe".to_owned());
+        let hidden = (within(patience, self.hidden_user_topics(context)).await.flatten()
+            != Some(0))
+        .then(|| "it may delete records of topics that this user may not describe".to_owned());
         let deleted = within(patience, self.list_deleted_topics(context)).await;
         let deleted = deleted.map(|it| it.topics.len()).filter(|it| *it > 0).map(|it| {
             format!("it may delete records of {} that can be undeleted", count(it, "deleted topic"))

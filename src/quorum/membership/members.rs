@@ -387,7 +387,7 @@ impl Present {
     }
 }
 
-/// A change takes two entries, and between them the old and the new membership both have to agree to everything. The
+/// A change of several voters takes two entries, and between them the old and the new membership both have to agree to everything. The
 /// voters that a leader which was lost there left to be set.
 fn unfinished_change(members: &Membership<RaftNodeId, Member>) -> Option<BTreeSet<RaftNodeId>> {
     let [_, new] = &members.get_joint_config()[..] else { return None };
