@@ -14,7 +14,7 @@ mod executor;
 mod futures;
 pub mod tokio;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 pub use executor::{Group, Machine, World};
