@@ -5,21 +5,22 @@ use kontiki_protocol::codec::decode;
 use kontiki_protocol::protocol::native::Frame;
 use kontiki_protocol::types::{NodeId, RaftNodeId};
 use kontiki_quorum::log_store::LogStore;
-use kontiki_quorum::raft::TypeConfig;
-use openraft::raft::{VoteRequest, VoteResponse};
+use kontiki_quorum::raft::{LogId, TypeConfig, Vote};
+use openraft::raft::VoteResponse;
 use openraft::storage::RaftLogReader;
 
 use super::Cluster;
 
-type Ballot = (RaftNodeId, (bool, VoteRequest<TypeConfig>));
+/// The receiver, whether it is a pre-vote, the vote, the candidate's last entry, and whether it follows a transfer.
+type Ballot = (RaftNodeId, bool, Vote, Option<LogId>, bool);
 
 impl Cluster {
     pub(super) fn on_ballot(&self, node: NodeId, ballot: &Frame, reply: &Reply) {
-        let (_, (is_pre_vote, request)): Ballot = ballot.body().expect("it was answered");
+        let (_, is_pre_vote, vote, ..): Ballot = ballot.body().expect("it was answered");
         let answer: VoteResponse<TypeConfig> =
             decode("vote", &reply.body, 1 << 16).expect("an answer");
         if answer.vote_granted && !is_pre_vote {
-            self.state.lock().vote = Some((node, request.vote));
+            self.state.lock().vote = Some((node, vote));
         }
     }
 
