@@ -13,7 +13,7 @@ use super::admin::unexpected;
 use super::exchange::{Exchange, Whom};
 use super::{Admin, Error};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
-use crate::metadata::{FORMAT_LEVEL_MIN, KAFKA_FORMAT_FEATURE};
+use crate::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, KAFKA_FORMAT_FEATURE};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{ApiVersionsRequest, ApiVersionsResponse};
 use crate::types::gather::Gather;
@@ -78,12 +78,14 @@ impl Admin {
         if level == levels.finalized {
             return Ok(());
         }
-        // A level-1 binary cannot decode the request, so there is no node to send it to.
-        if levels.newest() == 1 {
-            let running = levels.supported.iter().filter(|(_, levels)| levels.is_some());
-            let reasons: Vec<_> = running
-                .map(|(id, _)| format!("node {id} supports only up to level 1 (upgrade it)"))
-                .collect();
+        // An active controller that lacks the level could not say which nodes hold it back.
+        let outdated = levels.supported.iter().filter_map(|(id, supported)| {
+            let newest = *supported.as_ref()?.end();
+            (newest < level)
+                .then(|| format!("node {id} supports only up to level {newest} (upgrade it)"))
+        });
+        let reasons: Vec<_> = outdated.collect();
+        if !reasons.is_empty() && level <= FORMAT_LEVEL_MAX {
             let message = format!("cannot finalize format level {level}: {}", reasons.join("; "));
             return Err(Refusal::new(ErrorCode::InvalidUpdateVersion, message).into());
         }
