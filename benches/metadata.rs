@@ -10,7 +10,9 @@ use kontiki_control::controller::{
     ClusterDefaults, ControllerCall, ControllerRequest, CreatableTopic, DecisionContext,
     DecisionRequest, Liveness, LivenessConfig, RegisterBrokerRequest, Turn,
 };
-use kontiki_control::metadata::{MetadataDelta, MetadataImage, RegisterBrokerRecord};
+use kontiki_control::metadata::{
+    FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataDelta, MetadataImage, RegisterBrokerRecord, supported_features,
+};
 use kontiki_protocol::types::{BrokerEpoch, Endpoints, HostPort, NodeId, Uuid, random, time};
 
 const TOPIC_PARTITIONS: i32 = 1000;
@@ -19,6 +21,7 @@ fn main() {
     let partitions = std::env::args().nth(1).and_then(|count| count.parse().ok()).unwrap_or(20_000);
     let cluster_id = random::uuid();
     let mut image = MetadataImage::default();
+    image.features.insert(FORMAT_FEATURE.to_owned(), FORMAT_LEVEL_MAX);
     for node_id in 1..=3 {
         run(&mut image, cluster_id, &call(register(cluster_id, node_id)));
         let broker_epoch = epoch(&image, node_id);
@@ -122,7 +125,7 @@ fn register(cluster_id: Uuid, node_id: i32) -> ControllerRequest {
             directory_ids: vec![directory],
             endpoints: Endpoints { client: address(1), peer: address(2), admin: address(3) },
             rack: None,
-            features: Default::default(),
+            features: supported_features(),
         },
         previous_broker_epoch: BrokerEpoch::NONE,
         unread_dirs: 0,
