@@ -16,12 +16,16 @@ use crate::types::HostPort;
 #[derive(Debug, Default)]
 struct Nodes(Mutex<BTreeMap<HostPort, Quorum>>);
 
-impl Router for Nodes {
+/// The way of one node to the others. A controller that gets only anonymous calls takes itself for deaf, and hands over.
+#[derive(Debug)]
+struct Wire(NodeHello, Arc<Nodes>);
+
+impl Router for Wire {
     fn call(&self, to: HostPort, frame: Frame) -> BoxFuture<'static, Result<Reply, Error>> {
-        let node = self.0.lock().get(&to).cloned();
+        let (from, node) = (self.0.clone(), self.1.0.lock().get(&to).cloned());
         Box::pin(async move {
             let node = node.ok_or_else(|| Error::Lost("nobody is there".to_owned()))?;
-            node.on_frame(None, frame).await.map_err(Error::Remote)
+            node.on_frame(Some(from), frame).await.map_err(Error::Remote)
         })
     }
 
@@ -41,10 +45,17 @@ async fn start(nodes: &Arc<Nodes>, home: &Path, node: i32) -> Quorum {
     let identity = Arc::new(Identity::new(NodeId(node), directory.directory_id(), None));
     let mut config = QuorumConfig::new(directory, address(node));
     config.fault = Fault::new(|_| {});
-    let transport = Transport::Router(nodes.clone());
+    let Identity { node_id, directory_id, incarnation, .. } = *identity;
+    let hello = NodeHello { node_id, directory_id, incarnation, broker_epoch: identity.broker_epoch() };
+    let transport = Transport::Router(Arc::new(Wire(hello, nodes.clone())));
     let quorum = Quorum::open(config, identity, transport).await.expect("opened");
     nodes.0.lock().insert(address(node), quorum.clone());
     quorum.form_or_join(&[(NodeId(1), address(1))]).await.expect("a member");
+    // A node can learn of its membership before that is committed, and no other change is taken until then.
+    let mut server = quorum.inner.raft.server_metrics();
+    while server.borrow_watched().committed_membership_config.get_node(&quorum.inner.me).is_none() {
+        server.changed().await.expect("Raft runs");
+    }
     quorum
 }
 
