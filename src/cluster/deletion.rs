@@ -33,7 +33,7 @@ pub struct TopicDeletion {
     /// A warning for each name under which a permanent deletion leaves topics that were deleted earlier.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub still_kept: Vec<String>,
-    /// The partition count of each topic in `found`.
+    /// The partition count of each topic in `found`, for the command line.
     #[serde(skip)]
     pub partition_counts: Vec<usize>,
 }
@@ -76,7 +76,13 @@ impl ClusterService {
         let needs_check = dry_run || names.len() > 1;
         for name in names {
             let kept = if permanent { self.kept_namesakes(context, &name).await? } else { None };
-            let found = Box::pin(self.source.topic_to_delete(context, &name)).await;
+            let found = match self.source {
+                // A node's deletion gives the id, and refuses an unknown topic with an audit event.
+                Source::Local { .. } if !needs_check && !if_exists && kept.is_none() => {
+                    Ok((TopicId::ZERO, 0))
+                }
+                _ => Box::pin(self.source.topic_to_delete(context, &name)).await,
+            };
             let (topic_id, partition_count) = match (found, &kept) {
                 (Err(error), Some(kept)) if is_unknown(&error) => {
                     let message = format!("topic {name} is deleted already, but {kept}");

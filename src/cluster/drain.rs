@@ -64,7 +64,7 @@ impl ClusterService {
     ) -> Result<Drain> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
         let before = self.visible_metadata(context).await?;
-        let hidden = self.source.hidden_topics(context).await?;
+        let hidden = self.source.hidden_topics_if_told(context).await?.unwrap_or_default();
         self.source.submit(context, request).await?;
         let counts = replica_counts(&before, &hidden, id);
         Ok(Drain {

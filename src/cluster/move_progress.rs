@@ -23,9 +23,9 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct MoveProgress {
     pub moving: Vec<MovingPartition>,
-    /// The number of moving partitions that are omitted because the caller may not describe their topics.
-    pub omitted: usize,
-    /// The total bytes still to copy. Null if a leader does not answer, or if moves are omitted.
+    /// The number of moving partitions that are omitted because the caller may not describe their topics. Null if unknown.
+    pub omitted: Option<usize>,
+    /// The total bytes still to copy. Null if a leader does not answer, or if moves may be omitted.
     pub bytes_left: Option<u64>,
     pub bytes_per_second: Option<u64>,
     pub seconds_left: Option<u64>,
@@ -47,9 +47,9 @@ pub struct MovingPartition {
 }
 
 impl MoveProgress {
-    fn new(moving: Vec<MovingPartition>, omitted: usize) -> Self {
+    fn new(moving: Vec<MovingPartition>, omitted: Option<usize>) -> Self {
         let sum: Option<u64> = moving.iter().map(|it| it.bytes_left).sum();
-        Self { moving, omitted, bytes_left: sum.filter(|_| omitted == 0), ..Self::default() }
+        Self { moving, omitted, bytes_left: sum.filter(|_| omitted == Some(0)), ..Self::default() }
     }
 
     fn known_bytes_left(&self) -> u64 {
@@ -77,7 +77,7 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
         let mut is_queued = wait && self.has_queued_moves(context).await;
         let mut progress = self.sample_moves(context, admin).await?;
-        while !progress.moving.is_empty() || is_queued || (wait && progress.omitted > 0) {
+        while !progress.moving.is_empty() || is_queued || (wait && progress.omitted > Some(0)) {
             let (before, started) = (progress, time::now());
             sleep(SAMPLE_INTERVAL).await;
             is_queued = wait && self.has_queued_moves(context).await;
@@ -109,7 +109,7 @@ impl ClusterService {
 
     async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {
         let cluster = self.visible_metadata(context).await?;
-        let omitted = self.source.hidden_topics(context).await?.moving;
+        let omitted = self.source.hidden_topics_if_told(context).await?.map(|it| it.moving);
         let mut moving = Vec::new();
         let mut shortages = Box::pin(self.shortages(&cluster)).await;
         let tails = self.tier_tails(&cluster).await;
@@ -193,13 +193,13 @@ mod tests {
         let of = |second, omitted| {
             MoveProgress::new(vec![partition(Some(5)), partition(second)], omitted)
         };
-        let known = of(Some(7), 0);
+        let known = of(Some(7), Some(0));
         assert_eq!(known.bytes_left, Some(12));
-        for unknown in [of(None, 0), of(Some(7), 1)] {
+        for unknown in [of(None, Some(0)), of(Some(7), Some(1)), of(Some(7), None)] {
             assert_eq!(unknown.bytes_left, None);
         }
-        assert_eq!(of(Some(4), 0).copied_since(&known), Some(3));
-        assert_eq!(of(None, 0).copied_since(&known), None);
+        assert_eq!(of(Some(4), Some(0)).copied_since(&known), Some(3));
+        assert_eq!(of(None, Some(0)).copied_since(&known), None);
     }
 
     #[test]

@@ -157,8 +157,8 @@ impl ClusterService {
         let topics = match topic {
             Some(name) => vec![Arc::new(self.visible_topic(context, &name).await?)],
             None => {
-                let hidden = self.source.hidden_topics(context).await?;
-                if hidden.brokers.contains_key(&from) {
+                let hidden = self.source.hidden_topics_if_told(context).await?;
+                if hidden.is_none_or(|hidden| hidden.brokers.contains_key(&from)) {
                     let message = format!(
                         "broker {from} may hold replicas of topics that this user may not describe; \
                          name a topic, or use `kontiki broker decommission`"

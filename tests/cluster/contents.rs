@@ -143,6 +143,8 @@ async fn contents_respect_acls() {
         .await;
     }
     assert!(!bob.run("broker list", 0, "needs Describe on the cluster").contains("B of "));
+    bob.run("partition status", 0, "may not describe are unknown");
+    bob.run("broker drain 1", 1, "needs Alter on the cluster");
     cluster.finish();
 }
 

@@ -79,16 +79,20 @@ pub(super) async fn status(session: &Session, wait: bool) -> Result<(), Failure>
         bar.get_or_insert_with(|| Progress::start(Some(copied + left), "bytes")).advance(copied);
     };
     let progress = session.service.move_progress(&session.context, wait, on_sample).await?;
-    warn((progress.omitted > 0).then(|| {
-        let hidden = count(progress.omitted, "more reassignment");
-        format!("{hidden} of topics that this user may not describe")
-    }));
+    warn(match progress.omitted {
+        Some(0) => None,
+        Some(hidden) => Some(format!(
+            "{} of topics that this user may not describe",
+            count(hidden, "more reassignment")
+        )),
+        None => Some("reassignments of topics that this user may not describe are unknown".into()),
+    });
     session.output.print(&progress, || progress_text(&progress))
 }
 
 fn progress_text(progress: &MoveProgress) -> String {
     if progress.moving.is_empty() {
-        let of = if progress.omitted == 0 { "" } else { " of a visible topic" };
+        let of = if progress.omitted == Some(0) { "" } else { " of a visible topic" };
         return format!("no reassignment{of} in progress");
     }
     let rows = progress.moving.iter().map(|it| {

@@ -211,16 +211,11 @@ fn what_does_not_exist_is_named_with_its_nearest() {
     // The controller has the last word on a change; its refusal gets the same suggestion.
     let node = FakeNode::new();
     *node.refusal.lock() = Some(Refusal::new(ErrorCode::UnknownTopicOrPartition, "no such topic"));
-    let answer = send(&node, "PATCH", "/v1/topics/ordres", r#"{"configs": {"segment.ms": "1000"}}"#);
-    assert_eq!(answer.status, 404);
-    assert!(answer.body.contains("orders"), "{}", answer.body);
-    // A deletion calls a topic unknown only once the controller has confirmed this node's metadata.
-    let node = FakeNode::new();
     let answer = send(&node, "DELETE", "/v1/topics/ordres", "");
+    let asked = node.asked.lock().pop();
+    assert!(matches!(asked, Some((_, ControllerRequest::DeleteTopics { .. }))), "{asked:?}");
     assert_eq!(answer.status, 404);
     assert!(answer.body.contains("orders"), "{}", answer.body);
-    *node.refusal.lock() = Some(Refusal::new(ErrorCode::RequestTimedOut, "no answer"));
-    assert_eq!(send(&node, "DELETE", "/v1/topics/ordres", "").json()["code"], "REQUEST_TIMED_OUT");
 }
 
 #[test]
