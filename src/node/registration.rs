@@ -35,6 +35,14 @@ impl ControlPlane for WithListeners {
         self.quorum.clock()
     }
 
+    fn is_rewound(&self) -> bool {
+        self.quorum.is_rewound()
+    }
+
+    fn forget_rewind(&self) -> std::io::Result<()> {
+        self.quorum.forget_rewind()
+    }
+
     fn submit(
         &self,
         mut call: ControllerCall,

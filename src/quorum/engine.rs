@@ -92,6 +92,7 @@ impl Stores {
     /// carried over.
     async fn start_empty(path: &Path, vote: Option<Vote>) -> Result<Self, Error> {
         let io_error = |source| directory::Error::Io { path: path.to_owned(), source };
+        Marker::Rewound.set(path).map_err(io_error)?;
         let parts = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY];
         let aside = set_aside::move_aside(path, &parts).map_err(io_error)?;
         #[cfg(feature = "simulation")]

@@ -330,6 +330,16 @@ impl Quorum {
         })
     }
 
+    /// Whether this node has set diverged metadata aside since [`Quorum::forget_rewind`], also in an earlier process.
+    pub fn is_rewound(&self) -> bool {
+        store::marker::Marker::Rewound.is_set(self.inner.config.directory.path())
+    }
+
+    /// Call it once the log directories record what follows from the rewind.
+    pub fn forget_rewind(&self) -> std::io::Result<()> {
+        store::marker::Marker::Rewound.clear(self.inner.config.directory.path())
+    }
+
     /// While this node is the active controller, these partitions fail over first. Later calls have no effect.
     pub fn prioritize(&self, recent_writes: Arc<RecentWrites>) {
         let _ = self.inner.recent_writes.set(recent_writes);

@@ -36,11 +36,28 @@ pub trait ControlPlane: fmt::Debug + Send + Sync + 'static {
     fn clock(&self) -> Arc<ClusterClock> {
         Arc::new(ClusterClock::unchecked())
     }
+
+    /// Whether the cluster has lost metadata that this node had applied, since [`ControlPlane::forget_rewind`].
+    fn is_rewound(&self) -> bool {
+        false
+    }
+
+    fn forget_rewind(&self) -> std::io::Result<()> {
+        Ok(())
+    }
 }
 
 impl ControlPlane for Quorum {
     fn images(&self) -> watch::Receiver<Arc<MetadataImage>> {
         Quorum::images(self)
+    }
+
+    fn is_rewound(&self) -> bool {
+        Quorum::is_rewound(self)
+    }
+
+    fn forget_rewind(&self) -> std::io::Result<()> {
+        Quorum::forget_rewind(self)
     }
 
     fn submit(

@@ -84,6 +84,9 @@ impl<'a> Wiring<'a> {
         let node_id = identity.node_id;
         let (registry, news) = (Arc::<Registry>::default(), Arc::new(watch::Sender::new(())));
         let (logs, recovered) = open_logs(config, resources, &identity, &registry, &news).await?;
+        if control.is_rewound() && logs.deleted().cancel_returns() {
+            control.forget_rewind()?;
+        }
         let clock = control.clock();
         logs.follow_clock(&clock);
         let offline = Arc::new(Offline::new(logs.clone(), news));

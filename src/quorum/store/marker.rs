@@ -12,6 +12,8 @@ pub(crate) enum Marker {
     Copy,
     /// The node's Raft log has diverged from the quorum's, so it and the snapshot must be set aside before Raft starts.
     Diverged,
+    /// Diverged metadata was set aside, and the broker has not opened its logs since.
+    Rewound,
     /// `kontiki cluster clone` was interrupted.
     Cloning,
     /// The node last ran as a dedicated controller, so offline tools expect no log directory.
@@ -23,6 +25,7 @@ impl Marker {
         match self {
             Self::Copy => "copy-detected",
             Self::Diverged => "diverged",
+            Self::Rewound => "rewound",
             Self::Cloning => "clone-unfinished",
             Self::ControllerOnly => "controller-only",
         }

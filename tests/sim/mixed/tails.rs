@@ -3,7 +3,7 @@
 //! Advances the leader's log start offset to the end of such a tail, so that leader epochs cannot reveal the
 //! divergence.
 
-use kontiki_protocol::types::{NodeId, Offset, ProducerId, TopicIdPartition};
+use kontiki_protocol::types::{MetadataIndex, NodeId, Offset, ProducerId, TopicIdPartition};
 use kontiki_verify::model::{Anomaly, Generator, Op, Outcome, Partition, Step};
 
 use super::driver::Driver;
@@ -17,6 +17,8 @@ pub(super) struct Tail {
     node: NodeId,
     producer: ProducerId,
     end: Offset,
+    /// The index of the metadata with which the tail was found.
+    found_at: MetadataIndex,
 }
 
 impl Tail {
@@ -36,8 +38,8 @@ impl Driver<'_> {
     /// number of committed offsets beyond that tail's end.
     fn find_tail(&self, partition: Partition) -> Option<(Tail, Offset)> {
         let (cluster, id) = (self.cluster, self.id(&partition).ok()?);
-        let leader =
-            cluster.broker(cluster.image()?.partition(id)?.leader.known()?)?.partition(id)?;
+        let image = cluster.image()?;
+        let leader = cluster.broker(image.partition(id)?.leader.known()?)?.partition(id)?;
         let (node, producer, end) = cluster.broker_ids().into_iter().find_map(|node| {
             let log = cluster.broker(node)?.partition(id)?.log().clone();
             let (end, (_, shared)) =
@@ -52,7 +54,10 @@ impl Driver<'_> {
                 .any(|it| it.producer_id == last.producer_id && it.last_offset >= shared);
             (!is_retried).then_some((node, last.producer_id, end))
         })?;
-        Some((Tail { partition, id, node, producer, end }, leader.high_watermark() - end))
+        Some((
+            Tail { partition, id, node, producer, end, found_at: image.index },
+            leader.high_watermark() - end,
+        ))
     }
 
     /// For most partitions in which a replica's log ends in batches that the leader lacks, advances the log start
@@ -76,8 +81,9 @@ impl Driver<'_> {
     /// of the batch for a duplicate.
     pub(super) fn judge_tails(&mut self) {
         for tail in std::mem::take(&mut self.tails) {
-            let Some(state) = self.cluster.image().and_then(|it| it.partition(tail.id).cloned())
-            else {
+            // A deposed controller may still have the ISR from before the tail diverged.
+            let image = self.cluster.image().filter(|it| it.index >= tail.found_at);
+            let Some(state) = image.and_then(|it| it.partition(tail.id).cloned()) else {
                 self.tails.push(tail);
                 continue;
             };

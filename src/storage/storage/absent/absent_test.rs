@@ -222,6 +222,18 @@ fn a_replica_that_moves_back_counts_only_for_metadata_that_knows_of_the_move() {
 }
 
 #[test]
+fn a_move_back_that_the_metadata_has_lost_counts_in_no_later_epoch() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    dirs.delete(&log(&dirs, 0, 2));
+    assert!(!dirs.deleted().check(&log(&dirs, 0, 1), &moving_back(), ME));
+    assert!(dirs.deleted().cancel_returns());
+    drop(dirs);
+    let dirs = open(root.path(), &["a"]);
+    assert!(dirs.deleted().check(&log(&dirs, 0, 0), &in_epoch(9, partition(&[1])), ME));
+}
+
+#[test]
 fn a_repaired_replica_counts_after_a_crash() {
     let root = tempfile::tempdir().unwrap();
     let dirs = open(root.path(), &["a"]);

@@ -165,6 +165,20 @@ impl DeletedReplicas {
         }
     }
 
+    /// Forgets the reassignments that have brought deleted replicas back, because the cluster has lost metadata. Partition
+    /// epochs count on from the older metadata, so a later epoch no longer shows that a copy was completed.
+    ///
+    /// Returns whether every log directory has stored the change.
+    pub fn cancel_returns(&self) -> bool {
+        let mut list = self.list.lock();
+        let returned = list.replicas.values_mut().filter_map(|it| it.returned_in.as_mut());
+        let changed = returned.map(|epoch| *epoch = NEVER).count();
+        list.generation += u64::from(changed > 0);
+        drop(list);
+        let dirs = self.dirs.get().into_iter().flatten().filter_map(Weak::upgrade);
+        dirs.filter(|dir| self.write_to(dir).is_err()).count() == 0
+    }
+
     /// Removes a replica from the list of deleted replicas: it is complete again, its loss was accepted, or its
     /// partition is new.
     pub fn forget(&self, id: TopicIdPartition) {
