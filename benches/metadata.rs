@@ -11,7 +11,7 @@ use kontiki_control::controller::{
     DecisionRequest, Liveness, LivenessConfig, RegisterBrokerRequest, Turn,
 };
 use kontiki_control::metadata::{
-    FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataDelta, MetadataImage, RegisterBrokerRecord, supported_features,
+    FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataDelta, MetadataImage, RegisterBrokerRecord, Features,
 };
 use kontiki_protocol::types::{BrokerEpoch, Endpoints, HostPort, NodeId, Uuid, random, time};
 
@@ -125,7 +125,7 @@ fn register(cluster_id: Uuid, node_id: i32) -> ControllerRequest {
             directory_ids: vec![directory],
             endpoints: Endpoints { client: address(1), peer: address(2), admin: address(3) },
             rack: None,
-            features: supported_features(),
+            features: Features::supported(),
         },
         previous_broker_epoch: BrokerEpoch::NONE,
         unread_dirs: 0,

@@ -13,7 +13,7 @@ use kontiki_control::controller::{
     RegisterBrokerRequest,
 };
 use kontiki_control::metadata::{
-    FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage, RegisterBrokerRecord, supported_features,
+    FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, MetadataImage, RegisterBrokerRecord, Features,
 };
 use kontiki_net::{BoxFuture, Error as NetError, Identity, ProbeOutcome, Reply};
 use kontiki_protocol::protocol::native::{Frame, Kind, NodeHello, QuorumStatus, Refused, WhoAmIReply};
@@ -255,7 +255,7 @@ pub(crate) fn registration(identity: &Identity) -> ControllerRequest {
             directory_ids: vec![identity.directory_id],
             endpoints: endpoints(identity.node_id.0),
             rack: None,
-            features: supported_features(),
+            features: Features::supported(),
         },
         previous_broker_epoch: BrokerEpoch::NONE,
         unread_dirs: 0,

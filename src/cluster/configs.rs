@@ -84,9 +84,11 @@ impl ClusterService {
         let admin =
             self.admin_for(context, AclOperation::AlterConfigs, Resource::from(&resource)).await?;
         let name = match &resource {
-            ConfigResource::Topic(name) | ConfigResource::Group(name) => name.to_string(),
+            ConfigResource::Topic(name)
+            | ConfigResource::Group(name)
+            | ConfigResource::ClientMetrics(name) => name.to_string(),
             ConfigResource::Broker(id) => format!("broker {id}"),
-            ConfigResource::Cluster => "all brokers".to_owned(),
+            ConfigResource::Cluster | ConfigResource::KeptThrottles => "all brokers".to_owned(),
         };
         let review = Box::pin(self.review_configs(context, &resource, &operations, dry_run));
         let ConfigPlan { operations, mut changes, review } = review.await?;

@@ -370,7 +370,7 @@ impl ClusterService {
         requests: &[R],
     ) -> Result<()> {
         for (done, request) in requests.iter().enumerate() {
-            let submitted = Box::pin(self.source.submit(context, request.to_request())).await;
+            let submitted = self.source.request(context, request).await;
             submitted.map_err(|error| match done {
                 1.. if request.is_change() => {
                     let progress = format!("{done} of {} topics were done; `kontiki topic list --deleted` shows the rest", requests.len());

@@ -4,7 +4,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result};
-use crate::controller::envelope::Request;
 use crate::controller::logins::EndLogins;
 use crate::service::RequestContext;
 
@@ -26,8 +25,7 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<EndedLogins> {
         let request = EndLogins { user: user.to_owned(), dry_run };
-        let reply = Box::pin(self.source.submit(context, request.to_request())).await?;
-        let (ended, mut warnings) = (EndLogins::read_reply(&reply)?, Vec::new());
+        let (ended, mut warnings) = (self.source.request(context, &request).await?, Vec::new());
         if ended > 0 && !dry_run {
             warnings.extend(self.unconfirmed(context).await);
         }

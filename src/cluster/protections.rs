@@ -6,7 +6,6 @@ use serde::Serialize;
 use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::Admin;
-use crate::controller::envelope::Request;
 use crate::controller::protection::{ChangeProtection, ProtectionChanged};
 use crate::metadata::protection::Scope;
 use crate::service::protections::{ListProtections, ListedProtection};
@@ -62,9 +61,8 @@ impl ClusterService {
         request: ChangeProtection,
     ) -> Result<ProtectionUpdate> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let reply = Box::pin(self.source.submit(context, request.to_request())).await?;
         let ProtectionChanged { is_change, topic_count, others } =
-            ChangeProtection::read_reply(&reply)?;
+            self.source.request(context, &request).await?;
         let ChangeProtection { scope, is_protected, dry_run } = request;
         let warnings = match is_protected {
             true if topic_count == 0 => vec![format!("no topic has the {scope} yet")],

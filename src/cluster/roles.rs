@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::Admin;
-use crate::controller::envelope::Request;
 use crate::controller::roles::{ChangeRole, RoleChange, RoleChanged, unknown_role};
 use crate::controller::{Refusal, check_topic_name};
 use crate::metadata::roles::{ListRoles, ROLE, Roles};
@@ -213,7 +212,7 @@ impl ClusterService {
         request: &ChangeRole,
     ) -> Result<RoleChanged> {
         self.policy.authorize(context, Alter, Resource::Cluster)?;
-        let reply = Box::pin(self.source.submit(context, request.to_request())).await;
-        Ok(ChangeRole::read_reply(&Box::pin(self.name_open_brokers(context, reply)).await?)?)
+        let reply = self.source.request(context, request).await;
+        Box::pin(self.name_open_brokers(context, reply)).await
     }
 }

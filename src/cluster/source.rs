@@ -14,11 +14,12 @@ use tokio::time::timeout;
 use super::broker_access::{BrokerAccess, Connection, unavailable};
 use super::{Error, Result};
 use crate::client::{Admin, ClusterView};
+use crate::controller::envelope::Request;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::Explanation;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{FRAME_KIND, Sealed};
-use crate::protocol::native::{BrokerView, QuorumStatus};
+use crate::protocol::envelope::Sealed;
+use crate::protocol::native::{BrokerView, Kind, QuorumStatus};
 use crate::service::broker_probes::{BrokerProbes, ProbeBrokers};
 use crate::service::conditions::{Observation, ObserveCluster, kinds};
 use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
@@ -91,6 +92,15 @@ impl Source {
                 Ok(service.submit(context, request, CHANGE_TIMEOUT).await?)
             }
         }
+    }
+
+    /// As [`Source::submit`], for a numbered request. Returns that request's own reply.
+    pub(super) async fn request<R: Request>(
+        &self,
+        context: &RequestContext,
+        request: &R,
+    ) -> Result<R::Reply> {
+        Ok(R::read_reply(&Box::pin(self.submit(context, request.to_request())).await?)?)
     }
 
     pub(super) async fn metadata(&self, context: &RequestContext) -> Result<ClusterView> {
@@ -236,7 +246,7 @@ async fn ask_broker(admin: &Admin, broker: &BrokerView, probes_others: bool) -> 
     let cause = match timeout(PROBES_TIMEOUT, admin.ping(address)).await {
         Ok(Ok(())) if probes_others => {
             let call = Sealed::new(&ProbeBrokers);
-            let asked = admin.ask_at::<_, Answer>(address, FRAME_KIND, &call);
+            let asked = admin.ask_at::<_, Answer>(address, Kind::Message, &call);
             let Ok(Ok(Ok(found))) = timeout(PROBES_TIMEOUT, asked).await else {
                 return BrokerProbes::default();
             };

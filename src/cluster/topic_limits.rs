@@ -6,7 +6,6 @@ use serde::Serialize;
 use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::{Admin, ClusterView};
-use crate::controller::envelope::Request;
 use crate::controller::topic_limits::{ChangeLimits, LimitsChanged, check_replicas};
 use crate::metadata::protection::Scope;
 use crate::metadata::topic_limits::Limits;
@@ -47,9 +46,8 @@ impl ClusterService {
         request: ChangeLimits,
     ) -> Result<LimitsUpdate> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let reply = Box::pin(self.source.submit(context, request.to_request())).await?;
         let LimitsChanged { previous, limits, topic_count, partition_count, warnings } =
-            ChangeLimits::read_reply(&reply)?;
+            self.source.request(context, &request).await?;
         Ok(LimitsUpdate {
             scope: request.scope,
             limits,

@@ -1,8 +1,9 @@
 //! Who this process is, in every handshake.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering};
 
+use crate::protocol::envelope::Form;
 use crate::protocol::native::{Hello, HelloReply, NodeHello, Purpose, Refused};
 use crate::types::{BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, random};
 
@@ -20,6 +21,7 @@ pub struct Identity {
     cluster_id: OnceLock<ClusterId>,
     broker_epoch: AtomicI64,
     trusts_stored_metadata: AtomicBool,
+    format_level: AtomicI16,
 }
 
 impl Identity {
@@ -32,6 +34,7 @@ impl Identity {
             cluster_id: cluster_id.map(OnceLock::from).unwrap_or_default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
             trusts_stored_metadata: AtomicBool::new(true),
+            format_level: AtomicI16::new(0),
         }
     }
 
@@ -62,6 +65,16 @@ impl Identity {
 
     pub fn distrust_stored_metadata(&self) {
         self.trusts_stored_metadata.store(false, Ordering::Release);
+    }
+
+    /// The layout in which this node sends messages.
+    pub fn form(&self) -> Form {
+        Form::at(self.format_level.load(Ordering::Acquire))
+    }
+
+    /// Notes that the cluster has finalised `level`.
+    pub fn raise_format_level(&self, level: i16) {
+        self.format_level.fetch_max(level, Ordering::AcqRel);
     }
 
     pub(super) fn hello(&self, purpose: Purpose) -> Hello {

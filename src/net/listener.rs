@@ -25,7 +25,6 @@ use super::{
     Places, Stream,
 };
 use crate::codec;
-use crate::protocol::envelope::FRAME_KIND;
 use crate::protocol::native::{
     CLIENT_PREFACE, FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, NodeHello, Purpose,
     Refused, WireError,
@@ -200,7 +199,7 @@ impl PeerServer {
         Box::pin(async move {
             let opened = peers.open_stream(controller, Purpose::Probe).await;
             let (mut reader, mut writer, reply) = opened.map_err(io::Error::other)?;
-            let offered = offers::make(&mut reader, &mut writer, own);
+            let offered = offers::make(&mut reader, &mut writer, own, peers.form());
             if !tokio::time::timeout(self.limits.hello_timeout, offered).await?? {
                 return Ok(false);
             }
@@ -453,7 +452,7 @@ async fn serve_connection(
         }
         (_, node) => {
             if let Some((offers, node)) = server.offers.as_ref().zip(node)
-                && reader.next_kind().await? == FRAME_KIND
+                && matches!(reader.next_kind().await?, Kind::Message | Kind::Hello)
             {
                 return offers.accept(reader, writer, node.incarnation, limits).await;
             }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::peers::Connection;
 use super::{FrameReader, FrameWriter, Limits};
-use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::envelope::{Form, Message, Schema, Sealed};
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::{HostPort, IncarnationId};
 
@@ -86,7 +86,7 @@ impl Offers {
             let refusal = Frame::new(Kind::Error, frame.request_id, &WireError::Failed(reason));
             return writer.write_frame(&refusal).await;
         }
-        writer.write_frame(&Frame::new(FRAME_KIND, frame.request_id, &())).await?;
+        writer.write_frame(&Frame::new(frame.kind, frame.request_id, &())).await?;
         let connection = Connection::start(reader, writer, limits.calls_max, None);
         self.0.lock().entry(address.clone()).or_default().push(connection.clone());
         let listed = Listed(self, address, connection);
@@ -100,9 +100,11 @@ pub(super) async fn make(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
     address: HostPort,
+    form: Form,
 ) -> io::Result<bool> {
-    writer.write_frame(&Frame::new(FRAME_KIND, 1, &Sealed::new(&Offer { address }))).await?;
-    Ok(reader.read_frame().await?.ok_or(io::ErrorKind::UnexpectedEof)?.kind == FRAME_KIND)
+    let kind = form.kind(Kind::Message);
+    writer.write_frame(&Frame::new(kind, 1, &Sealed::new(&Offer { address }))).await?;
+    Ok(reader.read_frame().await?.ok_or(io::ErrorKind::UnexpectedEof)?.kind == kind)
 }
 
 #[cfg(test)]

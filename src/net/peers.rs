@@ -28,6 +28,7 @@ use super::split;
 use super::{
     BoxFuture, Connector, Error, FrameReader, FrameWriter, Identity, Limits, LogLimit, Route,
 };
+use crate::protocol::envelope::Form;
 use crate::protocol::native::{
     CLIENT_PREFACE, Frame, Hello, HelloReply, Kind, Purpose, WhoAmI, WhoAmIReply, WireError,
 };
@@ -207,6 +208,11 @@ impl Peers {
         self.shared.connector.resolve_ahead(address);
     }
 
+    /// The layout in which these connections send messages.
+    pub fn form(&self) -> Form {
+        self.shared.identity.as_ref().map_or_else(Form::default, |it| it.form())
+    }
+
     /// Sends one request and waits for its reply.
     ///
     /// Cancel safe; a cancelled or timed-out request may still be served.
@@ -222,7 +228,7 @@ impl Peers {
         if let Some((network, from)) =
             super::simulated::installed().zip(self.shared.identity.clone())
         {
-            let frame = Frame::with_payload(kind, 0, body, payload);
+            let frame = Frame::with_payload(self.form().kind(kind), 0, body, payload);
             return super::simulated::call(network, from, to, frame, within).await;
         }
         let deadline = Instant::now() + within;
@@ -242,7 +248,7 @@ impl Peers {
         body: &Q,
         payload: Bytes,
     ) -> Result<PendingReply, Error> {
-        self.connection(to).await?.send(kind, body, payload)
+        self.connection(to).await?.send(self.form().kind(kind), body, payload)
     }
 
     /// Opens a connection of its own and asks who is there. It does not share the fate of an established connection.

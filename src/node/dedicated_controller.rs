@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::{ConfigEntry, StaticConfig};
 use crate::net::{BoxFuture, Identity, Peers};
@@ -41,12 +41,11 @@ impl admin::Node for DedicatedController {
         Ok(self.config_entries(resource)?.into_iter().map(ConfigEntry::into_view).collect())
     }
 
-    fn admin<'a>(
-        &'a self,
-        principal: &'a str,
-        request: ControllerRequest,
+    fn forward(
+        &self,
+        call: ControllerCall,
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
+    ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
         Box::pin(async move {
             if let Some(guard) = &self.acl_guard {
                 let admitted = super::acl_guard::admit_change(guard, &self.quorum, timeout).await;
@@ -54,8 +53,7 @@ impl admin::Node for DedicatedController {
                     Refusal::new(ErrorCode::RequestTimedOut, error.to_string())
                 })??;
             }
-            let submitted =
-                self.quorum.submit(ControllerCall::new(principal, request), timeout).await;
+            let submitted = self.quorum.submit(call, timeout).await;
             let reply = submitted
                 .map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.to_string()))??;
             broker::wait_until_visible(self.peers.clone(), self.quorum.images(), &reply).await;
@@ -72,9 +70,7 @@ impl Administered for DedicatedController {
     fn config_entries(&self, resource: &ConfigResource) -> Result<Vec<ConfigEntry>, Refusal> {
         let (image, me) = (self.quorum.image(), self.identity.node_id);
         match resource {
-            ConfigResource::Topic(name)
-                if image.topic(name).is_none() && resource.subscription_name().is_none() =>
-            {
+            ConfigResource::Topic(name) if image.topic(name).is_none() => {
                 let message = format!("topic {name} does not exist");
                 Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
             }

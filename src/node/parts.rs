@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::admin;
 use crate::broker::Broker;
-use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::MetadataImage;
 use crate::net::{BoxFuture, FrameReader, FrameWriter, PeerService, Reply};
 use crate::protocol::ErrorCode;
@@ -42,13 +42,12 @@ impl admin::Node for Parts {
         self.broker()?.describe_configs(resource)
     }
 
-    fn admin<'a>(
-        &'a self,
-        principal: &'a str,
-        request: ControllerRequest,
+    fn forward(
+        &self,
+        call: ControllerCall,
         timeout: Duration,
-    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
-        Box::pin(async move { self.broker()?.admin(principal, request, timeout).await })
+    ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
+        Box::pin(async move { self.broker()?.admin_call(call, timeout).await })
     }
 }
 
@@ -81,7 +80,9 @@ impl PeerService for Parts {
                 | Kind::RaftTransferLeader
                 | Kind::Form
                 | Kind::Join
-                | Kind::Controller => self.quorum.on_frame(from, frame).await,
+                | Kind::Controller
+                | Kind::Work
+                | Kind::Inquiry => self.quorum.on_frame(from, frame).await,
                 _ => match self.broker.get() {
                     Some(broker) => broker.on_peer_call(frame).await,
                     None => Err(WireError::NotReady("the broker is starting".to_owned())),

@@ -49,13 +49,14 @@ impl ControlPlane for WithListeners {
         within: Duration,
     ) -> BoxFuture<'static, Result<Result<ControllerReply, Refusal>, Unanswered>> {
         if let ControllerRequest::RegisterBroker(request) = &mut call.request {
-            let registration = &mut request.registration;
+            let features = &mut request.registration.features;
             for listener in &self.topology.clients {
-                registration.advertise(&listener.name, &listener.addresses.advertised);
-                registration.advertise_protocol(&listener.name, listener.protocol);
+                let name = &listener.name;
+                features.listeners.insert(name.clone(), listener.addresses.advertised.clone());
+                features.protocols.insert(name.clone(), listener.protocol);
             }
-            registration.advertise_inter_broker(&self.topology.inter_broker.0);
-            registration.features.extend(self.authorizer.clone().map(|it| (it, (0, 0))));
+            features.inter_broker = Some(self.topology.inter_broker.0.clone());
+            features.authorizer.clone_from(&self.authorizer);
         }
         let is_from_client = call.principal.starts_with("User:");
         if let Some(guard) =

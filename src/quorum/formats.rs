@@ -86,6 +86,7 @@ impl Inner {
             let recorded = record(path.clone(), level).await;
             recorded.map_err(|source| directory::Error::Io { path: path.clone(), source })?;
         }
+        let identity = self.identity.clone();
         self.tasks.lock().push(tasks::spawn(boxed(async move {
             let mut level = 1;
             loop {
@@ -95,6 +96,7 @@ impl Inner {
                     _ = stopping.wait_for(|stop| *stop) => return,
                 };
                 info!(level, "format level is finalized");
+                identity.raise_format_level(level);
                 // An older binary still stops when it replays the log, and the next start tries again.
                 if let Err(error) = record(path.clone(), level).await {
                     warn!(level, %error, "cannot record the format level in the identity file");

@@ -19,6 +19,7 @@ pub mod check;
 pub mod clone;
 mod config;
 mod contacts;
+mod bridge_8;
 mod controller_loop;
 mod engine;
 mod evidence;
@@ -73,10 +74,10 @@ use self::engine::{Engine, ImageSender, Stores, Wiring, spawn_until};
 use self::membership::members::Silent;
 use self::network::Moved;
 use self::transport::Transport;
+use crate::controller::bridge_8::{read_call, write_reply};
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::{MetadataBatch, MetadataImage};
 use crate::net::{BoxFuture, Identity, Reply};
-use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
 };
@@ -178,6 +179,8 @@ impl Quorum {
                 peers.scale_timeouts(config.timing.election_min);
             }
             let stores = Stores::open(config.directory.path()).await?;
+            let level = store::directory::required_format_level(config.directory.path());
+            identity.raise_format_level(level.cast_signed());
             let cluster_id = config.directory.cluster_id();
             if let Some(cluster_id) = cluster_id {
                 identity.set_cluster_id(cluster_id);
@@ -261,7 +264,7 @@ impl Quorum {
         self.inner.submit(call, deadline).await
     }
 
-    /// Serves the kinds `Raft*`, `Form`, `Join` and `Controller` of the peers port.
+    /// Serves the kinds `Raft*`, `Form`, `Join`, `Controller`, `Work` and `Inquiry` of the peers port.
     pub async fn on_frame(
         &self,
         from: Option<NodeHello>,
@@ -315,16 +318,13 @@ impl Quorum {
                     let request: JoinRequest = frame.body().map_err(malformed)?;
                     Ok(Reply::new(&inner.on_join(from.as_ref(), request).await?))
                 }
-                Kind::Controller if !frame.payload.is_empty() => {
-                    match from.zip(Sealed::from_bytes(&frame.payload).ok()) {
-                        Some((from, sealed)) => inner.on_work_call(from.node_id, &sealed),
-                        None => inner.on_inquiry(&frame).await,
-                    }
-                }
+                Kind::Controller if !frame.payload.is_empty() => inner.on_carrier(from, &frame).await,
                 Kind::Controller => {
-                    let call: ControllerCall = frame.body().map_err(malformed)?;
-                    Ok(Reply::new(&inner.on_call(call).await?))
+                    let (call, form) = read_call(frame.body().map_err(malformed)?);
+                    Ok(Reply::new(&write_reply(inner.on_call(call).await?, form)))
                 }
+                Kind::Work => inner.on_work_call(from, &frame.body().map_err(malformed)?),
+                Kind::Inquiry => Ok(Reply::new(&inner.on_inquiry(frame.body().map_err(malformed)?).await?)),
                 _ => inner.service.on_frame(frame).await,
             }
         })

@@ -40,6 +40,7 @@ pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bo
                 | R::ElectUnclean { .. }
                 | R::Reassign { .. }
                 | R::Operation(_)
+                | R::Numbered(_)
         ),
         DecisionRequest::ElectPreferred { .. } => false,
         _ => true,

@@ -1,10 +1,9 @@
 //! What only the active controller knows of each member, for DescribeQuorum: its directory, roles and progress.
-//!
-//! An [`Inquiry`] travels as the payload of a `DescribeQuorum` call, and so does its answer.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
@@ -12,20 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use super::controller_loop::Unanswered;
 use super::store::log_store::LogStore;
-use super::{Error, Inner, Quorum};
-use crate::codec::Envelope;
+use super::{Error, Inner, Quorum, bridge_8};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
-use crate::net::{self, Reply};
+use crate::net;
 use crate::protocol::ErrorCode;
-use crate::protocol::native::{Frame, Kind, QuorumStatus, WireError};
+use crate::protocol::envelope::Form;
+use crate::protocol::native::{Kind, QuorumStatus, WireError};
 use crate::types::gather::Gather;
 use crate::types::roles::Roles;
 use crate::types::{DirectoryId, NodeId, RaftNodeId, TimestampMs, tasks, time};
-
-const INQUIRY: Envelope =
-    Envelope { what: "quorum inquiry", magic: *b"KTqi", version: 1, size_max: 1 << 10 };
-const MEMBERS: Envelope =
-    Envelope { what: "quorum report", magic: *b"KTqr", version: 1, size_max: 4 << 20 };
 
 const RETRY: Duration = Duration::from_millis(20);
 /// Only a member that has answered the active controller within this time is asked for its roles. This is also the
@@ -35,7 +29,7 @@ const RECENT: Duration = Duration::from_secs(2);
 const UNTIMED_MAX: u64 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Inquiry {
+pub(super) enum Inquiry {
     Report,
     /// Takes a stopped learner out of the quorum.
     Unregister(NodeId),
@@ -68,9 +62,8 @@ pub(super) struct Introduction {
     at: Instant,
 }
 
-/// The active controller's reply to an [`Inquiry`] (an extended `DescribeQuorum` call), and its report on each quorum
-/// member.
-type Answered = (Result<ControllerReply, Refusal>, Members);
+/// The active controller's reply to an [`Inquiry`], and its report on each quorum member.
+pub(super) type Answered = (Result<ControllerReply, Refusal>, Members);
 
 impl Quorum {
     /// Asks the active controller, on this node or another, for the quorum status and its report on each member.
@@ -121,9 +114,16 @@ impl Inner {
         if id == self.me {
             return self.answer(inquiry).await;
         }
-        let (call, payload) = (describe_call(), INQUIRY.seal(&inquiry).into());
-        let asked = self.transport.exchange(&leader.peer, Kind::Controller, &call, payload, within);
-        let replied: Result<(Result<ControllerReply, Refusal>, _), _> = tokio::select! {
+        let (transport, to) = (&self.transport, &leader.peer);
+        let asked = async {
+            match self.identity.form() {
+                Form::Level8 => bridge_8::inquire(transport, to, inquiry, within).await,
+                Form::Current => {
+                    transport.call(to, Kind::Inquiry, &inquiry, Bytes::new(), within).await
+                }
+            }
+        };
+        let replied: Result<Answered, _> = tokio::select! {
             biased; // An answer that has arrived counts.
             replied = asked => replied,
             () = self.leader_changed(id) => return Err(Unanswered::Unknown),
@@ -132,30 +132,22 @@ impl Inner {
             Ok((Err(refusal), _)) if refusal.code == ErrorCode::NotController => {
                 Err(Unanswered::NotController)
             }
-            Ok((reply, payload)) => {
-                Ok((reply, MEMBERS.open(&payload).map_err(|_| Unanswered::Unknown)?))
-            }
+            Ok(answered) => Ok(answered),
             Err(net::Error::Remote(WireError::NotReady(_))) => Err(Unanswered::NotController),
             Err(error) if error.certainly_not_delivered() => Err(Unanswered::NotController),
             Err(_) => Err(Unanswered::Unknown),
         }
     }
 
-    pub(super) async fn on_inquiry(&self, frame: &Frame) -> Result<Reply, WireError> {
-        let inquiry = INQUIRY.open(&frame.payload);
-        let inquiry = inquiry.map_err(|error| WireError::Malformed(error.to_string()))?;
-        match self.answer(inquiry).await {
-            Ok((reply, members)) => {
-                let payload = MEMBERS.seal(&members).into();
-                Ok(Reply { payload, ..Reply::new(&reply) })
+    pub(super) async fn on_inquiry(&self, inquiry: Inquiry) -> Result<Answered, WireError> {
+        self.answer(inquiry).await.map_err(|unanswered| match unanswered {
+            Unanswered::NotController => {
+                WireError::NotReady("it is not the active controller".to_owned())
             }
-            Err(Unanswered::NotController) => {
-                Err(WireError::NotReady("it is not the active controller".to_owned()))
+            Unanswered::Unknown => {
+                WireError::Failed("the request may or may not have been applied".to_owned())
             }
-            Err(Unanswered::Unknown) => {
-                Err(WireError::Failed("the request may or may not have been applied".to_owned()))
-            }
-        }
+        })
     }
 
     async fn answer(&self, inquiry: Inquiry) -> Result<Answered, Unanswered> {
@@ -261,8 +253,8 @@ mod tests {
         Golden::new("inquiry")
             .with::<Inquiry>("Inquiry")
             .with::<Members>("Members")
-            .with_bytes("inquiry envelope", "empty body", &INQUIRY.seal_bytes(&[]))
-            .with_bytes("report envelope", "empty body", &MEMBERS.seal_bytes(&[]))
+            .with_bytes("inquiry envelope", "empty body", &bridge_8::INQUIRY.seal_bytes(&[]))
+            .with_bytes("report envelope", "empty body", &bridge_8::MEMBERS.seal_bytes(&[]))
             .check();
     }
 }

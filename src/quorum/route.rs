@@ -13,7 +13,7 @@ use super::controller_loop::{Answer, Event, Unanswered};
 use super::raft::Member;
 use super::{Error, Inner};
 use crate::controller::formats::require_level;
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal, bridge_8};
 use crate::net::BoxFuture;
 use crate::net;
 use crate::protocol::ErrorCode;
@@ -164,8 +164,7 @@ impl Inner {
         call: &ControllerCall,
         within: Duration,
     ) -> Attempt {
-        let asked =
-            self.transport.call::<_, Reply>(address, Kind::Controller, call, Bytes::new(), within);
+        let asked = self.call_controller(address, call, within);
         let replied = tokio::select! {
             biased; // An answer that is there counts.
             replied = asked => replied,
@@ -185,6 +184,18 @@ impl Inner {
             Err(error) if error.certainly_not_delivered() => Attempt::NotApplied,
             Err(_) => Attempt::Unknown,
         }
+    }
+
+    /// One call to the node at `address`, which need not be the active controller.
+    pub(super) async fn call_controller(
+        &self,
+        address: &HostPort,
+        call: &ControllerCall,
+        within: Duration,
+    ) -> Result<Reply, net::Error> {
+        let sent = bridge_8::write_call(call, self.identity.form());
+        let reply = self.transport.call(address, Kind::Controller, &sent, Bytes::new(), within).await?;
+        Ok(bridge_8::read_reply(&call.request, reply))
     }
 
     pub(super) async fn leader_changed(&self, from: RaftNodeId) {

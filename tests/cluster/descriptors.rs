@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use kontiki::client::NewTopic;
 use rustix::process::Resource;
 
-use super::harness::{Cluster, eventually};
+use super::harness::eventually;
 use super::limits::assert_all_online;
 use super::workload::{Load, TOPIC, under_load};
 

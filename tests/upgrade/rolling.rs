@@ -35,6 +35,31 @@ async fn a_level_8_cluster_under_load_is_upgraded_goes_back_and_is_finalized() -
     Ok(())
 }
 
+/// The old binary must be able to decode the log that it is sent, or it never finds the finalisation there.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_level_8_node_that_missed_the_finalization_exits_and_names_the_remedy()
+-> Result<(), Error> {
+    let mut upgrade = Upgrade::start(Level8).await?;
+    for id in 1..=3 {
+        upgrade.replace(id, New).await;
+    }
+    upgrade.cluster.stop(3).await;
+    upgrade.finalize();
+    for command in ["topic create gone --replication-factor 2", "topic delete gone"] {
+        New.run(&upgrade.bootstrap, command);
+    }
+    upgrade.cluster.expect_errors("upgrade this node");
+    let node = upgrade.cluster.node(3);
+    node.set_program(&Level8.program());
+    node.start();
+    let exit = node.exit().await;
+    assert!(!exit.status.success() && exit.log.contains("upgrade this node"), "{exit:?}");
+    upgrade.restart(3, New).await;
+    upgrade.control_from(3).await?;
+    upgrade.finish().await;
+    Ok(())
+}
+
 /// Restarts the whole cluster alternately with the old and the new release. With one replica, no peer can hide
 /// that a release misreads the other's files, or trusts its own outdated ones.
 #[tokio::test(flavor = "multi_thread")]

@@ -75,7 +75,6 @@ impl Broker {
     fn image_with(&self, resource: &ConfigResource) -> Result<Arc<MetadataImage>, Refusal> {
         let (image, me) = (self.image(), self.node_id());
         match resource {
-            _ if resource.subscription_name().is_some() => Ok(image),
             ConfigResource::Topic(name) if image.topic(name).is_none() => {
                 let message = format!("there is no topic {name}");
                 Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))

@@ -17,8 +17,9 @@ use crate::metadata::link::SourceAccess;
 use crate::metadata::roles::{ListRoles, Roles};
 use crate::net::{self, BoxFuture};
 use crate::protocol::Refusal;
-use crate::protocol::envelope::{FRAME_KIND, Sealed};
+use crate::protocol::envelope::Sealed;
 use crate::protocol::kafka::{Api, Encoded};
+use crate::protocol::native::Kind;
 use crate::types::HostPort;
 use crate::types::gather::Gather;
 
@@ -95,7 +96,7 @@ impl Sockets {
     /// Makes one call of Kontiki's native protocol.
     async fn call<R: DeserializeOwned>(&self, address: &HostPort, call: Sealed) -> io::Result<R> {
         let peers = net::Peers::over(self.0.clone(), None, net::Limits::DEFAULT);
-        let answer = peers.call(address, FRAME_KIND, &call, Bytes::new(), REQUEST_TIMEOUT).await;
+        let answer = peers.call(address, Kind::Message, &call, Bytes::new(), REQUEST_TIMEOUT).await;
         answer.map(|(answer, _)| answer).map_err(io::Error::other)
     }
 }

@@ -12,6 +12,7 @@ use super::error::{cause, failed_at, login_failure};
 use super::metadata::Cluster;
 use super::retry::{Retry, is_retriable};
 use super::{ClusterView, Error};
+use crate::controller::bridge_8;
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
     CreatableTopic, CreatedTopic, MorePartitions, Reassignment, Refusal, TopicSelector,
@@ -21,7 +22,7 @@ use crate::metadata::config::IO_THREADS;
 use crate::net;
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{FRAME_KIND, Message, Sealed};
+use crate::protocol::envelope::{Message, Sealed};
 use crate::protocol::native::{
     ConfigView, DescribeConfigsRequest, ExplainRequest, Kind, ListedOffset, MetadataLogPage,
     MetadataLogRequest, MetadataReply, MetadataRequest, OffsetQuery, QuorumStatus,
@@ -219,7 +220,7 @@ impl Admin {
                 self.ask_at(&broker.endpoints.client, Kind::ClientDescribeConfigs, &question)
                     .await?
             }
-            ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::Cluster => {
+            _ => {
                 self.cluster.ask_any(Kind::ClientDescribeConfigs, question.clone()).await?
             }
         };
@@ -388,7 +389,7 @@ impl Admin {
             Err(refusal) if refusal.code == ErrorCode::NotCoordinator => Err(refusal.message),
             answer => Ok(answer),
         };
-        Ok(self.cluster.ask_until(deadline, FRAME_KIND, call.clone(), accept).await??)
+        Ok(self.cluster.ask_until(deadline, Kind::Message, call.clone(), accept).await??)
     }
 
     /// Asks one node after the other until one has an answer from the active controller.
@@ -406,6 +407,7 @@ impl Admin {
             // Who asks, the node that takes the call knows better than we do.
             let once = request.must_happen_once().then(random::uuid);
             let call = ControllerCall { once, ..ControllerCall::new("", request) };
+            let body = bridge_8::write_call(&call, self.cluster.peers.form());
             let within = self.cluster.deadline;
             let deadline = Instant::now() + within;
             let mut retry = Retry::until(deadline);
@@ -421,13 +423,13 @@ impl Admin {
                     let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
                         address,
                         Kind::Controller,
-                        &call,
+                        &body,
                         Bytes::new(),
                         left,
                     );
                     let sent = Instant::now();
-                    match asked.await {
-                        Ok((Ok(reply), _)) => {
+                    match asked.await.map(|(reply, _)| bridge_8::read_reply(&call.request, reply)) {
+                        Ok(Ok(reply)) => {
                             if once.is_some() {
                                 self.cluster.follow_answer(address, sent.elapsed(), deadline).await;
                             }
@@ -435,12 +437,12 @@ impl Admin {
                             let is_uncertain = is_uncertain && !self.cluster.knows_copies;
                             return Ok(Answer { reply, is_uncertain });
                         }
-                        Ok((Err(refusal), _)) if is_retriable(refusal.code) => {
+                        Ok(Err(refusal)) if is_retriable(refusal.code) => {
                             is_there = true;
                             is_uncertain |= refusal.code != ErrorCode::NotController;
                             last_cause = Error::Refused(refusal).to_string();
                         }
-                        Ok((Err(refusal), _)) => return Err(refusal.into()),
+                        Ok(Err(refusal)) => return Err(refusal.into()),
                         Err(error) => {
                             let refused = matches!(
                                 error,
@@ -598,7 +600,7 @@ impl Admin {
         call: &Sealed,
         within: Duration,
     ) -> Result<Result<R, Refusal>, Error> {
-        match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), within).await {
+        match self.cluster.peers.call(address, Kind::Message, call, Bytes::new(), within).await {
             Ok((answer, _)) => Ok(answer),
             Err(net::Error::Remote(WireError::Unexpected)) => {
                 let message = "the cluster runs an older release than this program; upgrade it";

@@ -19,7 +19,7 @@ use super::error::{cause, login_failure, topic_denied};
 use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
 use super::{ClientConfig, Error, Protocol};
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal, bridge_8};
 use crate::metadata::format::level_8::reasons::denial_in;
 use crate::net::{self, BoxFuture, Connector, Limits, Peers};
 use crate::protocol::ErrorCode;
@@ -251,6 +251,7 @@ impl Cluster {
     /// is the first candidate then.
     pub(super) async fn check_quorum(&self, deadline: Instant) -> Result<(), Error> {
         let call = ControllerCall::new("", ControllerRequest::read_barrier());
+        let call = bridge_8::write_call(&call, self.peers.form()).into_owned();
         let confirmed = |answer: Result<ControllerReply, Refusal>| {
             answer.map(drop).map_err(|refusal| Error::Refused(refusal).to_string())
         };

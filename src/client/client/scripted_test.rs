@@ -310,7 +310,7 @@ impl World {
                 Answer::Silence
             }
             // The only enveloped call here asks for the coordinators, of which there are none yet.
-            crate::protocol::envelope::FRAME_KIND => {
+            Kind::Hello => {
                 reply(frame, &Ok::<Vec<NodeId>, Refusal>(Vec::new()))
             }
             Kind::Controller => self.change(frame),

@@ -30,7 +30,6 @@ use crate::broker::link::status::{AddedStatus, LinkStatus};
 use crate::broker::link::sync::{AwaitSync, Note, Subject, SyncStatus};
 use crate::client::{Admin, unexpected};
 use crate::controller::Refusal;
-use crate::controller::envelope::Request;
 use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, ChangeLinkV3, LinkChange};
 use crate::metadata::link::{AddedOptions, LinkOptions, MirrorState};
 use crate::protocol::ErrorCode;
@@ -248,19 +247,17 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<()> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let (request, submit) = (ChangeLink { name: name.to_owned(), change, dry_run }, |it| {
-            Box::pin(self.source.submit(context, it))
-        });
+        let request = ChangeLink { name: name.to_owned(), change, dry_run };
         if added == AddedChange::default() {
-            return Ok(ChangeLink::read_reply(&submit(request.to_request()).await?)?);
+            return self.source.request(context, &request).await;
         }
         let syncs_roles = added.options.as_ref().map(|it| it.syncs_roles);
         let (copies, change) = (added.role_copies.clone(), ChangeLinkV2(request, added));
         if let Some(syncs_roles) = syncs_roles {
             let request = ChangeLinkV3 { change, syncs_roles, copies };
-            return Ok(ChangeLinkV3::read_reply(&submit(request.to_request()).await?)?);
+            return self.source.request(context, &request).await;
         }
-        Ok(ChangeLinkV2::read_reply(&submit(change.to_request()).await?)?)
+        self.source.request(context, &change).await
     }
 
     /// Removes from `status` what the caller may not describe. This is needed inside a node, where the brokers may not

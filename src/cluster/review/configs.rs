@@ -178,6 +178,7 @@ fn is_own(resource: &ConfigResource, config: &ConfigView) -> bool {
             ConfigResource::Group(_) => "group",
             ConfigResource::Broker(_) => "broker",
             ConfigResource::Cluster => "cluster",
+            ConfigResource::ClientMetrics(_) | ConfigResource::KeptThrottles => return false,
         }
 }
 
@@ -228,9 +229,13 @@ fn way_back(
         })
     });
     let remedy = match (flags.collect::<Option<String>>(), resource) {
-        (None, _) | (_, ConfigResource::Group(_)) => {
-            "set the old value again before then".to_owned()
-        }
+        (None, _)
+        | (
+            _,
+            ConfigResource::Group(_)
+            | ConfigResource::ClientMetrics(_)
+            | ConfigResource::KeptThrottles,
+        ) => "set the old value again before then".to_owned(),
         (Some(flags), ConfigResource::Topic(name)) if name.starts_with('-') => {
             format!("run before then: kontiki topic config{flags} -- {name}")
         }

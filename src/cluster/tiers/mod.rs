@@ -13,7 +13,6 @@ use super::contents::Survey;
 use super::{ClusterService, Result, refused};
 use crate::broker::tier::status::{LedTier, TierReport};
 use crate::client::ClusterView;
-use crate::controller::envelope::Request;
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::tier::ENABLE;
 use crate::protocol::ErrorCode;
@@ -235,8 +234,7 @@ impl ClusterService {
 
     pub async fn change_tiers(&self, context: &RequestContext, change: ChangeTiers) -> Result<()> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let reply = self.source.submit(context, change.to_request());
-        Ok(ChangeTiers::read_reply(&Box::pin(reply).await?)?)
+        self.source.request(context, &change).await
     }
 
     /// The bytes that a new replica of each tiered partition must copy. Partitions whose leader does

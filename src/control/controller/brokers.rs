@@ -139,7 +139,7 @@ fn check_registration(
         }
     }
     for (name, level) in image.features.iter().filter(|(_, level)| **level != 0) {
-        let supported = registration.features.get(name);
+        let supported = registration.features.levels.get(name);
         if !supported.is_some_and(|(min, max)| (min..=max).contains(&level)) {
             return Err(Refusal::new(
                 ErrorCode::UnsupportedVersion,

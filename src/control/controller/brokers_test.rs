@@ -184,9 +184,9 @@ fn registrations_are_checked() {
     ] {
         assert_eq!(code(&mut world, edit), ErrorCode::InvalidRegistration);
     }
-    assert_eq!(code(&mut world, |r| r.registration.features.clear()), ErrorCode::UnsupportedVersion);
+    assert_eq!(code(&mut world, |r| r.registration.features.levels.clear()), ErrorCode::UnsupportedVersion);
     let too_old = code(&mut world, |r| {
-        r.registration.features.insert("metadata.version".to_owned(), (1, 2));
+        r.registration.features.levels.insert("metadata.version".to_owned(), (1, 2));
     });
     assert_eq!(too_old, ErrorCode::UnsupportedVersion);
 }

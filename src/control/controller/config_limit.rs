@@ -21,13 +21,11 @@ const ENTRY_SIZE: usize = 64;
 /// exempt.
 fn resource_size(resource: &ConfigResource) -> Option<usize> {
     match resource {
-        _ if let Some(name) = resource.subscription_name() => Some(RESOURCE_SIZE + name.len()),
-        // The image keeps its tables under names that no topic can have.
-        ConfigResource::Topic(name) if name.starts_with('/') => None,
+        ConfigResource::KeptThrottles => None,
         ConfigResource::Topic(name) if InternalTopic::of_name(name).is_some() => None,
-        ConfigResource::Topic(name) | ConfigResource::Group(name) => {
-            Some(RESOURCE_SIZE + name.len())
-        }
+        ConfigResource::Topic(name)
+        | ConfigResource::Group(name)
+        | ConfigResource::ClientMetrics(name) => Some(RESOURCE_SIZE + name.len()),
         ConfigResource::Broker(_) | ConfigResource::Cluster => Some(RESOURCE_SIZE),
     }
 }
@@ -99,7 +97,7 @@ mod tests {
 
     fn lower_the_bound(image: &mut MetadataImage) {
         let mut broker = image.brokers.values().next().unwrap().as_ref().clone();
-        partition_limit::advertise(&mut broker.registration.features, 10);
+        broker.registration.features.partitions_max = Some(10);
         image.brokers.insert(broker.registration.node_id, broker.into());
     }
 

@@ -117,7 +117,7 @@ pub(super) fn check_available(image: &MetadataImage, key: &str, value: &str) -> 
 fn invalid_code(resource: &ConfigResource, key: &str, operation: &ConfigOperation) -> ErrorCode {
     let is_number = matches!(operation, ConfigOperation::Set(it) if it.trim().parse::<i32>().is_ok());
     let is_request = subscription_def(key).is_none() || (key == "interval.ms" && is_number);
-    match resource.subscription_name().is_some() && is_request {
+    match matches!(resource, ConfigResource::ClientMetrics(_)) && is_request {
         true => ErrorCode::InvalidRequest,
         false => ErrorCode::InvalidConfig,
     }
@@ -161,7 +161,10 @@ fn check_group(
 
 fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<(), Refusal> {
     match resource {
-        _ if let Some(name) = resource.subscription_name() => check_subscription(image, name),
+        ConfigResource::ClientMetrics(name) => check_subscription(image, name),
+        ConfigResource::KeptThrottles => {
+            Err(Refusal::new(ErrorCode::InvalidRequest, "only the controller keeps throttles"))
+        }
         ConfigResource::Topic(name) if image.topic(name).is_none() => Err(Refusal::new(
             ErrorCode::UnknownTopicOrPartition,
             format!("there is no topic {name}"),
@@ -182,7 +185,8 @@ fn definitions(
     key: &str,
 ) -> (Option<&'static ConfigDef>, Option<&'static settings::Setting>) {
     match resource {
-        _ if resource.subscription_name().is_some() => (subscription_def(key), None),
+        ConfigResource::ClientMetrics(_) => (subscription_def(key), None),
+        ConfigResource::KeptThrottles => (None, None),
         ConfigResource::Topic(_) => (topic_def(key), None),
         ConfigResource::Group(_) => (group_def(key), None),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
@@ -205,10 +209,10 @@ fn altered(
     current: Option<&str>,
 ) -> Result<Option<String>, InvalidConfig> {
     check_scope(resource, key)?;
-    let is_subscription = resource.subscription_name().is_some();
     let (def, setting) = definitions(resource, key);
     let valid = |value: &str| match resource {
-        _ if is_subscription => validate_subscription(key, value).map(Some),
+        ConfigResource::ClientMetrics(_) => validate_subscription(key, value).map(Some),
+        ConfigResource::KeptThrottles => Ok(None),
         ConfigResource::Topic(_) => validate_topic(key, value).map(Some),
         ConfigResource::Group(_) => image.validate_group(key, value).map(Some),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {

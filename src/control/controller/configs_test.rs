@@ -36,7 +36,7 @@ fn world() -> World {
 
 /// The records of the last batch, without the rows that note the replaced values.
 fn without_notes(world: &World) -> Vec<&MetadataRecord> {
-    world.last_records().iter().filter(|record| record.row_change().is_none()).collect()
+    world.last_records().iter().filter(|record| !matches!(record, MetadataRecord::Row(_))).collect()
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl ControllerRequest {
     pub fn format_level(&self) -> i16 {
         match self {
             // An unreadable envelope is refused at every level.
-            _ if let Some(Ok(request)) = self.enveloped() => request.schema.level,
+            Self::Numbered(request) => request.opened().map_or(1, |it| it.schema.level),
             Self::RegisterBroker(_)
             | Self::Heartbeat(_)
             | Self::AlterPartition(_)

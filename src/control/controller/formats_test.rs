@@ -66,7 +66,8 @@ impl Controller {
     }
 
     fn register(&mut self, id: i32, newest: i16) -> Result<(), Refusal> {
-        let features = [(FORMAT_FEATURE.to_owned(), (1, newest))].into();
+        let levels = [(FORMAT_FEATURE.to_owned(), (1, newest))].into();
+        let features = crate::metadata::Features { levels, ..Default::default() };
         let incarnation = self.image.index.try_into().unwrap();
         self.call(ControllerRequest::RegisterBroker(RegisterBrokerRequest {
             cluster_id: Uuid::ZERO,

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::envelope::{Access, Request};
 use super::request::refuse;
 use super::{DecisionContext, Refusal};
+use crate::metadata::envelope::RowChange;
 use crate::metadata::logins::{ConsoleLogin, LoginKey};
 use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord};
@@ -159,10 +160,7 @@ fn removal(key: &LoginKey) -> MetadataRecord {
 
 /// The bytes that a login adds to the size of its table.
 fn size(key: &LoginKey, login: &ConsoleLogin) -> usize {
-    match MetadataRecord::put_row(key, login) {
-        MetadataRecord::Config { key, value: Some(value), .. } => key.len() + value.len(),
-        _ => 0,
-    }
+    RowChange::new(key, Some(login)).size()
 }
 
 #[cfg(test)]

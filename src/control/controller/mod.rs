@@ -6,6 +6,8 @@
 //! Invariant: no tokio, no clock, no randomness, no `HashMap` iteration, no I/O. Nothing here changes an image that
 //! anybody else sees.
 
+mod barrier;
+pub mod bridge_8;
 mod brokers;
 mod comparison;
 pub mod config_limit;
@@ -194,12 +196,12 @@ fn decide_once(
     let Some(id) = call.once else { return decide_call(image, context, call) };
     if let Some((_, reply)) = image.answers.iter().find(|(known, _)| *known == id) {
         mark!("a change comes twice");
-        let reply = stored_reply(reply, ANSWER_SIZE_MAX as u64)?;
+        let reply = bridge_8::read_reply(&call.request, stored_reply(reply, ANSWER_SIZE_MAX as u64)?);
         return Ok(Decision { records: Vec::new(), reply });
     }
     let decided = decide_call(image, context, call);
     let mut decision = decided.unwrap_or_else(Decision::refused);
-    let reply = codec::encode(&decision.reply);
+    let reply = codec::encode(&bridge_8::write_reply(decision.reply.clone(), image.form()));
     if reply.len() > ANSWER_SIZE_MAX {
         let reason = "the answer would be too large to be remembered; ask for less at a time";
         return Err(Refusal::new(ErrorCode::InvalidRequest, reason));
@@ -220,8 +222,8 @@ fn decide_call(
     call: &ControllerCall,
 ) -> Result<Decision, Refusal> {
     match &call.request {
-        request if let Some(opened) = request.enveloped() => {
-            opened?.decide(image, context, &call.principal)
+        ControllerRequest::Numbered(request) => {
+            request.opened()?.decide(image, context, &call.principal)
         }
         ControllerRequest::RegisterBroker(request) => {
             configs::follow_static_defaults(image, brokers::register(image, context, request)?)

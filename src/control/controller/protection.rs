@@ -147,7 +147,7 @@ pub fn check(image: &MetadataImage, action: &str, topic: &str) -> Result<(), Ref
     check_unprotected(&image.protections_of(topic), action, topic)
 }
 
-pub fn check_deletion(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
+pub(super) fn check_deletion(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
     check(image, "delete", name)
 }
 

@@ -110,13 +110,14 @@ pub enum ControllerRequest {
     ReportLogs(super::ReportLogsRequest),
     Security(super::SecurityRequest),
     Operation(super::OperationRequest),
+    Numbered(super::envelope::Numbered),
 }
 
 impl ControllerRequest {
     /// Changes nothing. Only a controller that still leads answers, and the [`ControllerReply::index`] of its answer
     /// covers all that was decided before the request. It needs no permission.
     pub fn read_barrier() -> Self {
-        Self::AlterConfigs { changes: Vec::new(), validate_only: true }
+        super::envelope::Request::to_request(&super::barrier::ReadBarrier)
     }
 
     /// Whether it is a change that is only to be checked.
@@ -128,7 +129,7 @@ impl ControllerRequest {
             | Self::AlterConfigs { validate_only, .. } => *validate_only,
             Self::Security(request) => request.is_validate_only(),
             Self::Operation(request) => request.is_validate_only(),
-            _ if let Some(Ok(request)) = self.enveloped() => !request.is_change,
+            Self::Numbered(request) => request.opened().is_ok_and(|it| !it.is_change),
             _ => false,
         }
     }
@@ -147,7 +148,7 @@ impl ControllerRequest {
                 | Self::Reassign { .. }
         ) || matches!(self, Self::Security(request) if !request.is_describe())
             || matches!(self, Self::Operation(request) if !request.is_describe())
-            || matches!(self.enveloped(), Some(Ok(_)));
+            || matches!(self, Self::Numbered(request) if request.opened().is_ok());
         is_change && !self.is_validate_only()
     }
 }
@@ -212,6 +213,10 @@ pub enum ControllerReply {
         reply: super::OperationReply,
         index: MetadataIndex,
     },
+    Numbered {
+        reply: crate::protocol::envelope::Sealed,
+        index: MetadataIndex,
+    },
 }
 
 impl ControllerReply {
@@ -226,6 +231,7 @@ impl ControllerReply {
             | Self::FinalizeFormat { index }
             | Self::Security { index, .. }
             | Self::Operation { index, .. }
+            | Self::Numbered { index, .. }
             | Self::UnregisterBroker { index }
             | Self::ElectLeaders { index, .. }
             | Self::Reassign { index, .. } => Some(*index),

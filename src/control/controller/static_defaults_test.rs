@@ -13,7 +13,7 @@ fn restart(world: &mut World, node_id: i32, life: u8, file: &str) {
     let pairs = file.split_whitespace().filter_map(|line| line.split_once('='));
     let texts = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let mut registration = registration(node_id, life);
-    StaticConfig::new(&texts).advertise(&mut registration.features);
+    registration.features.static_defaults = StaticConfig::new(&texts).advertised();
     let known = world.image.broker(NodeId(node_id));
     let request = RegisterBrokerRequest {
         cluster_id: uuid(CLUSTER),

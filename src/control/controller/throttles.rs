@@ -25,14 +25,14 @@ pub(super) fn mark(
     }
     let keeps = names(KEEP_THROTTLE) && THROTTLED_REPLICAS.into_iter().any(is_set_after);
     (keeps != is_kept(image, topic)).then(|| MetadataRecord::Config {
-        resource: ConfigResource::kept_throttles(),
+        resource: ConfigResource::KeptThrottles,
         key: topic.to_string(),
         value: keeps.then(|| "true".to_owned()),
     })
 }
 
 fn is_kept(image: &MetadataImage, topic: &str) -> bool {
-    image.configs.get(&ConfigResource::kept_throttles()).is_some_and(|it| it.contains_key(topic))
+    image.configs.get(&ConfigResource::KeptThrottles).is_some_and(|it| it.contains_key(topic))
 }
 
 /// Whether a throttle list of its topic names the partition.
@@ -104,7 +104,7 @@ pub(super) fn released(image: &MetadataImage, ids: &[TopicIdPartition]) -> Vec<M
         }
     }
     if !cleared.is_empty() && nothing_is_throttled(image, &cleared) {
-        for (resource, configs) in image.configs.iter().filter(|(it, _)| !it.is_reserved()) {
+        for (resource, configs) in image.configs.iter().filter(|it| *it.0 != ConfigResource::KeptThrottles) {
             for key in THROTTLED_RATES.into_iter().filter(|key| configs.contains_key(*key)) {
                 let (resource, key) = (resource.clone(), key.to_owned());
                 cleared.push(MetadataRecord::Config { resource, key, value: None });
@@ -126,6 +126,6 @@ fn nothing_is_throttled(image: &MetadataImage, cleared: &[MetadataRecord]) -> bo
     };
     image.configs.iter().all(|(resource, configs)| {
         let mut set = THROTTLED_REPLICAS.into_iter().filter(|key| configs.contains_key(*key));
-        resource.is_reserved() || set.all(|key| goes(resource, key))
+        *resource == ConfigResource::KeptThrottles || set.all(|key| goes(resource, key))
     })
 }

@@ -93,6 +93,7 @@ impl PendingReply {
                 | ControllerReply::FinalizeFormat { index }
                 | ControllerReply::Security { index, .. }
                 | ControllerReply::Operation { index, .. }
+                | ControllerReply::Numbered { index, .. }
                 | ControllerReply::UnregisterBroker { index }
                 | ControllerReply::ElectLeaders { index, .. }
                 | ControllerReply::Reassign { index, .. },
@@ -283,6 +284,7 @@ fn large_size(record: &MetadataRecord) -> usize {
         MetadataRecord::Answer { reply, .. } => reply.len(),
         MetadataRecord::BrokerSequence { reply, .. } => reply.len(),
         MetadataRecord::Config { value, .. } => value.as_ref().map_or(0, String::len),
+        MetadataRecord::Row(change) => change.size(),
         MetadataRecord::Security(record) => crate::codec::encode(record).len(),
         MetadataRecord::Operation(record) => crate::codec::encode(record).len(),
         _ => 0,
@@ -323,8 +325,8 @@ fn cause(image: &MetadataImage, request: &DecisionRequest, record_count: usize) 
 
 fn describe(image: &MetadataImage, request: &ControllerRequest) -> String {
     match request {
-        _ if let Some(opened) = request.enveloped() => {
-            opened.map_or_else(|refusal| refusal.message, |request| request.summary)
+        ControllerRequest::Numbered(request) => {
+            request.opened().map_or_else(|refusal| refusal.message, |it| it.summary.clone())
         }
         ControllerRequest::RegisterBroker(request) => {
             let node_id = request.registration.node_id;

@@ -59,12 +59,14 @@ impl Row for RetentionChanged {
 
 /// Whether [`notes`] can be other than empty for these records.
 pub(crate) fn may_have_notes(records: &[MetadataRecord]) -> bool {
-    records.iter().any(|record| match record {
-        MetadataRecord::Config { .. } => record.row_change().is_none(),
-        MetadataRecord::Security(SecurityRecord::Quota { .. })
-        | MetadataRecord::RegisterBroker(_)
-        | MetadataRecord::UnregisterBroker { .. } => true,
-        _ => false,
+    records.iter().any(|record| {
+        matches!(
+            record,
+            MetadataRecord::Config { .. }
+                | MetadataRecord::Security(SecurityRecord::Quota { .. })
+                | MetadataRecord::RegisterBroker(_)
+                | MetadataRecord::UnregisterBroker { .. }
+        )
     })
 }
 
@@ -82,9 +84,7 @@ pub(crate) fn notes(
                 created.insert(ConfigResource::Topic(topic.name.clone()));
             }
             MetadataRecord::Config { resource, key, .. }
-                if record.row_change().is_none()
-                    && !created.contains(resource)
-                    && !is_secret(resource, key) =>
+                if !created.contains(resource) && !is_secret(resource, key) =>
             {
                 changes_retention |= is_retention_key(key);
                 let value = before.configs.get(resource).and_then(|configs| configs.get(key));

@@ -202,7 +202,7 @@ impl MetadataImage {
     }
 
     /// Applies `change` if it deletes or undeletes a topic. Returns true if it must not be stored as a row.
-    pub(super) fn replay_rename(&mut self, change: &RowChange<'_>) -> Result<bool, String> {
+    pub(super) fn replay_rename(&mut self, change: &RowChange) -> Result<bool, String> {
         if let Some((id, _)) = change.written::<SoftDeletion>() {
             let topic =
                 self.topic_by_id(id).ok_or_else(|| format!("topic {id} cannot be deleted"))?;
@@ -236,7 +236,7 @@ impl MetadataImage {
         if !topic.is_deleted() {
             self.topic_ids.insert(name.clone(), id);
         }
-        if let Some(throttles) = self.configs.get_mut(&ConfigResource::kept_throttles())
+        if let Some(throttles) = self.configs.get_mut(&ConfigResource::KeptThrottles)
             && let Some(kept) = throttles.remove(&*former)
         {
             throttles.insert(name.to_string(), kept);

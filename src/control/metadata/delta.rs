@@ -92,14 +92,14 @@ impl MetadataDelta {
                     let id = new.any_topic(name).map(|topic| topic.topic_id).filter(survives);
                     self.topics_reconfigured.extend(id);
                 }
-                ConfigResource::Group(_) => {}
+                ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) | ConfigResource::KeptThrottles => {}
                 // Which of them are defaults here, only this broker knows.
                 ConfigResource::Cluster | ConfigResource::Broker(_) => {
                     self.topics_reconfigured.extend(new.topics.keys().copied().filter(survives));
                 }
             }
         }
-        if !old.configs.ptr_eq(&new.configs) {
+        if !old.tables.is_same(&new.tables) {
             let mirrors = new.rows::<MirrorTopic>().changes_since(&old.rows()).map(|(id, _)| id);
             let kept = mirrors.filter(|id| new.topics.contains_key(id));
             self.topics_reconfigured.extend(kept.filter(survives));

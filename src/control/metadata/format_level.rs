@@ -3,10 +3,10 @@
 //! Each registration advertises the levels that its binary supports. The cluster's level is a feature in the image;
 //! it only grows, and only to a level that every node supports. See `docs/upgrades.md`.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
+use crate::types::ConfigResource;
 
 /// The feature that holds the format level, in the metadata image and in broker registrations.
 pub const FORMAT_FEATURE: &str = "metadata.version";
@@ -20,12 +20,6 @@ pub const FORMAT_LEVEL_MAX: i16 = 9;
 /// The format level (version of the cluster's on-disk and protocol formats) that introduced share groups, streams
 /// groups, their group configs, and client metrics subscriptions.
 const GROUP_TYPES_LEVEL: i16 = 5;
-
-/// The features that this build advertises in [`RegisterBrokerRecord::features`], each with its lowest and highest
-/// supported level.
-pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
-    BTreeMap::from([(FORMAT_FEATURE.to_owned(), (FORMAT_LEVEL_MIN, FORMAT_LEVEL_MAX))])
-}
 
 impl MetadataImage {
     /// The cluster's finalised format level: the version of its on-disk and protocol formats. Formats of a higher level
@@ -43,7 +37,7 @@ impl MetadataImage {
 impl RegisterBrokerRecord {
     /// The versions of the cluster's on-disk and protocol formats that the registered broker's binary supports.
     pub fn format_levels(&self) -> RangeInclusive<i16> {
-        self.features.get(FORMAT_FEATURE).map_or(1..=1, |(min, max)| *min..=*max)
+        self.features.levels.get(FORMAT_FEATURE).map_or(1..=1, |(min, max)| *min..=*max)
     }
 }
 
@@ -51,8 +45,11 @@ impl MetadataRecord {
     /// The version of the cluster's on-disk and protocol formats that introduced this kind of record.
     pub fn format_level(&self) -> i16 {
         match self {
-            Self::Config { .. } if let Some(change) = self.row_change() => change.format_level(),
-            Self::Config { resource, .. } if resource.is_reserved() => GROUP_TYPES_LEVEL,
+            Self::Row(change) => change.format_level(),
+            Self::Config {
+                resource: ConfigResource::ClientMetrics(_) | ConfigResource::KeptThrottles,
+                ..
+            } => GROUP_TYPES_LEVEL,
             Self::RegisterBroker(_)
             | Self::UnregisterBroker { .. }
             | Self::BrokerChange(_)

@@ -1,7 +1,7 @@
 //! Tests that the encodings of metadata batches and snapshots, and the digest with which nodes compare their replayed
 //! metadata, match the recorded (golden) bytes.
 
-use super::frozen::ImageV1;
+use super::format::image::{ImageV1, SnapshotV9};
 use super::{Explanation, FORMAT_FEATURE, MetadataBatch, MetadataImage, MetadataRecord};
 use crate::codec::testing::{Golden, samples};
 
@@ -25,9 +25,12 @@ fn snapshots_match_their_golden_bytes() {
     image.features.insert(FORMAT_FEATURE.to_owned(), 2);
     let bytes = image.to_snapshot();
     assert_eq!(MetadataImage::from_snapshot(&bytes), Ok(image));
+    let newest = samples::<SnapshotV9>("SnapshotV9").remove(0);
     golden
         .with_bytes("Finalized", "an empty image at level 2", &bytes)
         .with::<ImageV1>("ImageV1")
+        .with::<Vec<super::tables::TableId>>("TableId")
+        .with_bytes("SnapshotV9", &newest.text, &crate::codec::encode(&newest.value))
         .check();
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::reasons::AbsenceReason;
 use super::record::{OfflineImage, PartitionImage, RegisterBrokerRecord};
-use super::tables::{serialize_configs, without_tables};
+use super::tables::Tables;
 use crate::types::{
     BrokerEpoch, ConfigResource, LeaderEpoch, MetadataIndex, NodeId, TimestampMs, TopicId,
     TopicIdPartition, Uuid,
@@ -29,9 +29,9 @@ pub struct MetadataImage {
     pub topics: OrdMap<TopicId, Arc<TopicImage>>,
     /// Lacks the deleted topics that `topics` keeps for an undelete.
     pub topic_ids: OrdMap<Arc<str>, TopicId>,
-    /// On a node this also holds the security metadata, under names that no topic can have.
-    #[serde(serialize_with = "serialize_configs")]
     pub configs: OrdMap<ConfigResource, OrdMap<String, String>>,
+    #[serde(skip)]
+    pub tables: Tables,
     pub features: OrdMap<String, i16>,
     pub next_producer_id: i64,
     /// Per broker: its last numbered request and the encoded reply.
@@ -119,7 +119,7 @@ impl MetadataImage {
 }
 
 impl fmt::Debug for MetadataImage {
-    /// Leaves out the security metadata.
+    /// Leaves out the tables.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MetadataImage")
             .field("index", &self.index)
@@ -129,7 +129,7 @@ impl fmt::Debug for MetadataImage {
             .field("brokers", &self.brokers)
             .field("topics", &self.topics)
             .field("topic_ids", &self.topic_ids)
-            .field("configs", &without_tables(&self.configs))
+            .field("configs", &self.configs)
             .field("features", &self.features)
             .field("next_producer_id", &self.next_producer_id)
             .field("sequences", &self.sequences)

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::tables::{Name, Table};
+use super::tables::{Table, TableId};
 use super::{BrokerImage, MetadataImage};
 use crate::types::gather::Gather;
 use crate::types::probes::regressed;
@@ -116,16 +116,16 @@ pub enum OperationRecord {
 
 impl MetadataImage {
     pub fn running_operation(&self) -> Option<Operation> {
-        self.table(Name::RunningOperation).get(&())
+        self.table(TableId::RunningOperation).get(&())
     }
 
     pub(crate) fn operation_plan(&self) -> Vec<PlannedMove> {
-        self.table(Name::OperationPlan).get(&()).unwrap_or_default()
+        self.table(TableId::OperationPlan).get(&()).unwrap_or_default()
     }
 
     /// The running operation and the retained ended ones, newest first.
     pub fn operations(&self) -> Vec<Operation> {
-        let ended = self.table::<u64, Operation>(Name::EndedOperations);
+        let ended = self.table::<u64, Operation>(TableId::EndedOperations);
         let mut all: Vec<_> =
             ended.iter().map(|(_, it)| it).chain(self.running_operation()).collect();
         all.sort_unstable_by_key(|it| std::cmp::Reverse(it.id));
@@ -133,16 +133,16 @@ impl MetadataImage {
     }
 
     pub fn balancer(&self) -> Option<Balancer> {
-        self.table(Name::Balancer).get(&())
+        self.table(TableId::Balancer).get(&())
     }
 
     pub fn has_chosen_factor(&self, topic_id: TopicId) -> bool {
-        self.table::<_, ()>(Name::ChosenFactors).get(&topic_id).is_some()
+        self.table::<_, ()>(TableId::ChosenFactors).get(&topic_id).is_some()
     }
 
     /// Decommissioned brokers, each with its metadata directory if it was registered.
     pub fn removed_brokers(&self) -> Table<NodeId, Option<RaftNodeId>> {
-        self.table(Name::RemovedBrokers)
+        self.table(TableId::RemovedBrokers)
     }
 
     pub fn is_removed(&self, node_id: NodeId, disk: RaftNodeId) -> bool {
@@ -180,26 +180,26 @@ impl MetadataImage {
     pub(super) fn replay_operation(&mut self, record: &OperationRecord) {
         match record {
             OperationRecord::State(operation) if operation.state == OperationState::Running => {
-                self.set_row(Name::RunningOperation, &(), Some(operation));
+                self.set_row(TableId::RunningOperation, &(), Some(operation));
             }
             OperationRecord::State(operation) => {
-                self.set_row(Name::RunningOperation, &(), None::<()>);
-                self.set_row(Name::OperationPlan, &(), None::<()>);
-                self.set_row(Name::EndedOperations, &operation.id, Some(operation));
+                self.set_row(TableId::RunningOperation, &(), None::<()>);
+                self.set_row(TableId::OperationPlan, &(), None::<()>);
+                self.set_row(TableId::EndedOperations, &operation.id, Some(operation));
                 let expired = operation.id.saturating_sub(ENDED_MAX);
-                self.set_row(Name::EndedOperations, &expired, None::<()>);
+                self.set_row(TableId::EndedOperations, &expired, None::<()>);
             }
-            OperationRecord::Plan(moves) => self.set_row(Name::OperationPlan, &(), Some(moves)),
+            OperationRecord::Plan(moves) => self.set_row(TableId::OperationPlan, &(), Some(moves)),
             OperationRecord::Removed { node_id, disk } => {
-                self.set_row(Name::RemovedBrokers, node_id, Some(disk));
+                self.set_row(TableId::RemovedBrokers, node_id, Some(disk));
             }
             OperationRecord::Readmitted { node_id } => {
-                self.set_row(Name::RemovedBrokers, node_id, None::<()>);
+                self.set_row(TableId::RemovedBrokers, node_id, None::<()>);
             }
             OperationRecord::FactorChosen { topic_id } => {
-                self.set_row(Name::ChosenFactors, topic_id, Some(()))
+                self.set_row(TableId::ChosenFactors, topic_id, Some(()))
             }
-            OperationRecord::Balancer(balancer) => self.set_row(Name::Balancer, &(), *balancer),
+            OperationRecord::Balancer(balancer) => self.set_row(TableId::Balancer, &(), *balancer),
         }
     }
 }
@@ -220,7 +220,7 @@ mod tests {
         {
             image.replay_operation(&samples.iter().find(|it| it.label == label).unwrap().value);
         }
-        assert_eq!(image.configs.len(), 6);
+        assert_eq!(image.tables.encoded().count(), 6);
         let bytes = image.to_snapshot();
         assert_eq!(MetadataImage::from_snapshot(&bytes).unwrap().operations(), image.operations());
         Golden::new("operations").with_bytes("Snapshot", "one row in each table", &bytes).check();

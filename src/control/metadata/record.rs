@@ -19,7 +19,9 @@ pub const BATCH_VERSION: u16 = 1;
 
 /// What one turn of the controller decided.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct MetadataBatch {
+    /// Decides the layout in which `format` encodes the records.
     pub version: u16,
     /// Index of the last batch that the decision saw. Replay drops a batch whose basis is not the last one.
     pub basis: MetadataIndex,
@@ -92,6 +94,7 @@ pub enum MetadataRecord {
     },
     Security(super::security::SecurityRecord),
     Operation(super::operations::OperationRecord),
+    Row(super::envelope::RowChange),
 }
 
 /// What a broker cannot serve although it is alive.
@@ -112,8 +115,7 @@ pub struct RegisterBrokerRecord {
     pub directory_ids: Vec<DirectoryId>,
     pub endpoints: Endpoints,
     pub rack: Option<String>,
-    /// Feature name to the inclusive range of levels it supports.
-    pub features: BTreeMap<String, (i16, i16)>,
+    pub features: super::Features,
 }
 
 /// Only the fields that are `Some` change.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::frozen::BrokerV1;
+use super::format::image::BrokerV1;
 use super::image::{ANSWERS_MAX, ANSWERS_SIZE_MAX};
 use super::shared_states::SharedStates;
 use super::{
@@ -148,13 +148,11 @@ impl MetadataImage {
                     self.unclean.remove(&TopicIdPartition { topic_id: *topic_id, partition });
                 }
                 self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
-                self.replay_config(&ConfigResource::kept_throttles(), &topic.name, None)
+                self.replay_config(&ConfigResource::KeptThrottles, &topic.name, None)
             }
             MetadataRecord::Partition(record) => self.replay_partition(record, states),
             MetadataRecord::PartitionChange(record) => self.replay_partition_change(record, states),
-            MetadataRecord::Config { .. } if let Some(change) = record.row_change() => {
-                self.replay_row(&change).map_err(ReplayError::Contradiction)
-            }
+            MetadataRecord::Row(change) => self.replay_row(change).map_err(ReplayError::Contradiction),
             MetadataRecord::Config { resource, key, value } => {
                 self.replay_config(resource, key, value.as_deref())
             }
@@ -350,7 +348,6 @@ impl MetadataImage {
     ) -> Result<(), ReplayError> {
         if let ConfigResource::Topic(name) = resource
             && self.any_topic(name).is_none_or(|topic| topic.name != *name)
-            && !resource.is_reserved()
         {
             return contradiction(format!("config {key} of topic {name}, which does not exist"));
         }

@@ -1,40 +1,29 @@
 //! A snapshot is an image in an envelope. `quorum` stores it and ships it; nobody else sees the bytes.
 
-use std::borrow::Cow;
-
-use super::MetadataImage;
-use super::frozen::ImageV1;
+use super::format::history::snapshot_version;
+use super::{FORMAT_LEVEL_MAX, MetadataImage};
 use crate::codec::{self, Envelope};
 
-/// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean`
-/// and `absences`, version 3 before `answers`. The later versions share one layout.
-const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 12, size_max: 1 << 30 };
+/// 1 GiB is far above the image of a million partitions.
+const SNAPSHOT: Envelope = Envelope {
+    what: "metadata snapshot",
+    magic: *b"KTsn",
+    version: snapshot_version(FORMAT_LEVEL_MAX),
+    size_max: 1 << 30,
+};
 
 impl MetadataImage {
     /// The bytes of a snapshot.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        let version = self.snapshot_version();
-        Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))
+        let (version, body) = self.snapshot_body();
+        Envelope { version, ..SNAPSHOT }.seal_bytes(&body)
     }
 
     /// Reads what [`MetadataImage::to_snapshot`] wrote.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, codec::Error> {
         let (version, body) = SNAPSHOT.open_versioned(bytes)?;
-        let missing_lists = match version {
-            1 => 4,
-            2 => 3,
-            3 => 1,
-            _ => 0,
-        };
-        let mut body = Cow::Borrowed(body);
-        for _ in 0..missing_lists {
-            body.to_mut().extend(codec::encode::<[u8]>(&[]));
-        }
-        let what = SNAPSHOT.what;
-        let image = codec::decode(what, &body, SNAPSHOT.size_max).map(ImageV1::thaw)?;
-        image.check_rows().map_err(|reason| codec::Error::Malformed { what, reason })?;
-        Ok(image)
+        Self::from_snapshot_body(version, body)
+            .map_err(|reason| codec::Error::Malformed { what: SNAPSHOT.what, reason })
     }
 }
 

@@ -1,31 +1,37 @@
-//! Stores the internal tables of a metadata image: security metadata, cluster operations and the tables of
-//! [`envelope`].
+//! The tables of a metadata image: security metadata, cluster operations, and the rows of [`super::envelope`].
 //!
-//! Each table is an entry of the `configs` of a [`MetadataImage`], under a name that no topic can have; config requests
-//! and records reach only topics that exist. Keys and values are Base64 of their binary encoding. Snapshots carry the
-//! tables; `Debug` and `Serialize` of an image leave them out.
+//! A table keeps each row decoded, for reads, and encoded, for snapshots. `Debug` and `Serialize` of an image leave the
+//! tables out, because they hold secrets.
+//!
+//! Invariant: every row enters a table through [`TableId::decode`], which alone decides its Rust type.
 
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::LazyLock;
+use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
+use super::operations::{Balancer, Operation, PlannedMove};
+use super::security::{
+    AclBinding, DelegationToken, QuotaEntity, QuotaValues, ScramCredential, ScramMechanism,
+};
 use super::{MetadataImage, envelope};
 use crate::codec;
-use crate::types::ConfigResource;
+use crate::types::{NodeId, RaftNodeId, TopicId};
 
-pub(super) type Rows = OrdMap<String, String>;
-pub(super) type Configs = OrdMap<ConfigResource, Rows>;
+/// What the keys and the values of a table have in common.
+pub trait Column: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {}
 
-/// Identifies an internal metadata table. It is an index into [`RESOURCES`], the keys under which they are stored.
-#[derive(Clone, Copy)]
-pub(super) enum Name {
+impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> Column for T {}
+
+/// Identifies a metadata table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum TableId {
     Acls,
     Users,
     Quotas,
@@ -39,41 +45,99 @@ pub(super) enum Name {
     RemovedBrokers,
     Balancer,
     ChosenFactors,
+    /// The table of the [`Row`](envelope::Row) type with this number. Its encoded values are envelopes.
+    Rows(u16),
 }
 
-static RESOURCES: LazyLock<[ConfigResource; 12]> = LazyLock::new(|| {
-    [
-        "/acls",
-        "/users",
-        "/quotas",
-        "/tokens",
-        "/seeds",
-        "/token-counts",
-        "/operation",
-        "/operation-plan",
-        "/ended-operations",
-        "/removed-brokers",
-        "/balancer",
-        "/chosen-factors",
-    ]
-    .map(|it| ConfigResource::Topic(it.into()))
-});
+/// The key and the value of a row, as a pair of its table's types.
+pub(super) type Decoded = Box<dyn Any + Send + Sync>;
 
-/// One metadata table of an image. Clones share the rows, and a row is decoded each time it is read. Rows are in no
-/// meaningful order.
-pub struct Table<K, V> {
-    rows: Option<Rows>,
-    decode_value: fn(&str) -> V,
-    key_type: PhantomData<fn() -> K>,
-}
-
-impl<K, V> Table<K, V> {
-    pub(super) fn new(rows: Option<&Rows>, decode_value: fn(&str) -> V) -> Self {
-        Self { rows: rows.cloned(), decode_value, key_type: PhantomData }
+impl TableId {
+    /// Decodes a row of this table in an image at format level `level`. The error gives the reason.
+    fn decode(self, key: &[u8], value: &[u8], level: i16) -> Result<Decoded, String> {
+        let decode = match self {
+            Self::Acls => pair::<AclBinding, ()>,
+            Self::Users => pair::<String, BTreeMap<ScramMechanism, ScramCredential>>,
+            Self::Quotas => pair::<QuotaEntity, QuotaValues>,
+            Self::Tokens => pair::<String, DelegationToken>,
+            Self::Seeds | Self::TokenCounts => pair::<String, u32>,
+            Self::RunningOperation => pair::<(), Operation>,
+            Self::OperationPlan => pair::<(), Vec<PlannedMove>>,
+            Self::EndedOperations => pair::<u64, Operation>,
+            Self::RemovedBrokers => pair::<NodeId, Option<RaftNodeId>>,
+            Self::Balancer => pair::<(), Balancer>,
+            Self::ChosenFactors => pair::<TopicId, ()>,
+            Self::Rows(number) => return envelope::decode_stored(number, key, value, level),
+        };
+        decode(key, value).map_err(|error| format!("cannot read metadata table {self:?}: {error}"))
     }
 }
 
-impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
+fn pair<K: Column, V: Column>(key: &[u8], value: &[u8]) -> Result<Decoded, codec::Error> {
+    Ok(Box::new((decode::<K>("row key", key)?, decode::<V>("row", value)?)))
+}
+
+pub(super) fn decode<T: Column>(what: &'static str, bytes: &[u8]) -> Result<T, codec::Error> {
+    codec::decode(what, bytes, bytes.len() as u64)
+}
+
+struct StoredRow {
+    value: Box<[u8]>,
+    decoded: Decoded,
+}
+
+impl PartialEq for StoredRow {
+    fn eq(&self, other: &Self) -> bool {
+        self.value == other.value
+    }
+}
+
+impl StoredRow {
+    fn pair<K: 'static, V: 'static>(&self) -> &(K, V) {
+        self.decoded.downcast_ref().expect("a table is read with its own types")
+    }
+}
+
+/// The rows of one table, by encoded key.
+type Rows = OrdMap<Arc<[u8]>, Arc<StoredRow>>;
+
+fn size_of(rows: &Rows) -> usize {
+    rows.iter().map(|(key, row)| key.len() + row.value.len()).sum()
+}
+
+/// All tables of an image that have a row.
+#[derive(Clone, Default, PartialEq)]
+pub struct Tables(OrdMap<TableId, Rows>);
+
+impl Tables {
+    /// Returns true if no record has touched any table between the two images. Compares pointers, not contents.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+
+    /// Each table, with its encoded keys and values.
+    pub(super) fn encoded(
+        &self,
+    ) -> impl Iterator<Item = (TableId, impl Iterator<Item = (&[u8], &[u8])>)> {
+        self.0.iter().map(|(id, rows)| (*id, rows.iter().map(|(key, row)| (&**key, &*row.value))))
+    }
+
+    /// Returns true if a table is larger in `after` than here, and exceeds `size_max` bytes there.
+    pub(super) fn is_outgrown_in(&self, after: &Self, size_max: usize) -> bool {
+        after.0.iter().any(|(id, new)| match self.0.get(id) {
+            Some(old) if old.ptr_eq(new) => false,
+            old => size_of(new) > size_max.max(old.map_or(0, size_of)),
+        })
+    }
+}
+
+/// One metadata table of an image. Clones share the rows. Rows are in no meaningful order.
+pub struct Table<K, V> {
+    rows: Option<Rows>,
+    types: PhantomData<fn() -> (K, V)>,
+}
+
+impl<K: Column, V: Column> Table<K, V> {
     /// Returns true if no record has touched the table between the images of `self` and `other`. Compares pointers, not
     /// contents.
     pub fn is_same(&self, other: &Self) -> bool {
@@ -89,7 +153,7 @@ impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
 
     /// The bytes of the encoded keys and values. Visits every row.
     pub(crate) fn size(&self) -> usize {
-        self.rows.iter().flatten().map(|(key, value)| key.len() + value.len()).sum()
+        self.rows.as_ref().map_or(0, size_of)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -97,15 +161,16 @@ impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
     }
 
     pub fn get(&self, key: &K) -> Option<V> {
-        self.rows.as_ref()?.get(&encode(key)).map(|value| (self.decode_value)(value))
+        let row = self.rows.as_ref()?.get(&codec::encode(key)[..])?;
+        Some(row.pair::<K, V>().1.clone())
     }
 
     pub fn keys(&self) -> impl Iterator<Item = K> {
-        self.rows.iter().flatten().map(|(key, _)| decode(key))
+        self.rows.iter().flatten().map(|(_, row)| row.pair::<K, V>().0.clone())
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (K, V)> {
-        self.rows.iter().flatten().map(|(key, value)| (decode(key), (self.decode_value)(value)))
+        self.rows.iter().flatten().map(|(_, row)| row.pair().clone())
     }
 
     /// The rows that differ from `old`, with `None` for a removed row. Parts that both tables share in memory are not
@@ -113,10 +178,11 @@ impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
     pub fn changes_since(&self, old: &Self) -> std::vec::IntoIter<(K, Option<V>)> {
         let [old, new] = [old, self].map(|it| it.rows.clone().unwrap_or_default());
         let changes = old.diff(&new).map(|change| match change {
-            DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
-                (decode(key), Some((self.decode_value)(value)))
+            DiffItem::Add(_, row) | DiffItem::Update { new: (_, row), .. } => {
+                let (key, value) = row.pair::<K, V>().clone();
+                (key, Some(value))
             }
-            DiffItem::Remove(key, _) => (decode(key), None),
+            DiffItem::Remove(_, row) => (row.pair::<K, V>().0.clone(), None),
         });
         changes.collect::<Vec<_>>().into_iter()
     }
@@ -124,13 +190,13 @@ impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
 
 impl<K, V> Clone for Table<K, V> {
     fn clone(&self) -> Self {
-        Self::new(self.rows.as_ref(), self.decode_value)
+        Self { rows: self.rows.clone(), types: PhantomData }
     }
 }
 
-impl<K, V: DeserializeOwned> Default for Table<K, V> {
+impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self::new(None, decode)
+        Self { rows: None, types: PhantomData }
     }
 }
 
@@ -140,72 +206,45 @@ impl<K, V> fmt::Debug for Table<K, V> {
     }
 }
 
-pub(super) fn encode(value: &impl Serialize) -> String {
-    BASE64.encode(codec::encode(value))
-}
-
-pub(super) fn try_decode<T: DeserializeOwned>(text: &str) -> Option<T> {
-    let bytes = BASE64.decode(text).ok()?;
-    codec::decode("metadata table", &bytes, bytes.len() as u64).ok()
-}
-
-fn decode<T: DeserializeOwned>(text: &str) -> T {
-    try_decode(text).expect("only replay writes rows, and snapshots have a checksum")
-}
-
 impl MetadataImage {
-    /// Returns true if an internal metadata table is larger in the image `after` than in this one, and exceeds
-    /// `size_max` bytes there.
-    pub(super) fn is_outgrown_in(&self, after: &Self, size_max: usize) -> bool {
-        let size = |rows: &Rows| rows.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>();
-        RESOURCES.iter().any(|table| match (self.configs.get(table), after.configs.get(table)) {
-            (Some(old), Some(new)) if old.ptr_eq(new) => false,
-            (old, Some(new)) => size(new) > size_max && size(new) > old.map_or(0, size),
-            (_, None) => false,
-        })
+    pub(super) fn table<K, V>(&self, id: TableId) -> Table<K, V> {
+        Table { rows: self.tables.0.get(&id).cloned(), types: PhantomData }
     }
 
-    pub(super) fn table<K, V: DeserializeOwned>(&self, name: Name) -> Table<K, V> {
-        Table::new(self.configs.get(&RESOURCES[name as usize]), decode)
-    }
-
+    /// Writes a row with the types of table `id`, or removes it.
     pub(super) fn set_row(
         &mut self,
-        name: Name,
+        id: TableId,
         key: &impl Serialize,
         value: Option<impl Serialize>,
     ) {
-        self.set_encoded_row(&RESOURCES[name as usize], encode(key), value.map(|it| encode(&it)));
-    }
-
-    pub(super) fn set_encoded_row(
-        &mut self,
-        resource: &ConfigResource,
-        key: String,
-        value: Option<String>,
-    ) {
-        let rows = self.configs.entry(resource.clone()).or_default();
+        let key = codec::encode(key);
         match value {
-            Some(value) => rows.insert(key, value),
-            None => rows.remove(&key),
-        };
-        if rows.is_empty() {
-            self.configs.remove(resource);
+            Some(value) => self
+                .put_encoded_row(id, &key, &codec::encode(&value))
+                .expect("a table is written with its own types"),
+            None => self.remove_encoded_row(id, &key),
         }
     }
-}
 
-pub(super) fn without_tables(configs: &Configs) -> Configs {
-    let mut rest = configs.clone();
-    for table in RESOURCES.iter().chain(envelope::tables_in(configs)) {
-        rest.remove(table);
+    /// Fails, with the reason, for a row that is unreadable or above the image's format level.
+    pub(super) fn put_encoded_row(
+        &mut self,
+        id: TableId,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), String> {
+        let decoded = id.decode(key, value, self.format_level())?;
+        let row = Arc::new(StoredRow { value: value.into(), decoded });
+        self.tables.0.entry(id).or_default().insert(key.into(), row);
+        Ok(())
     }
-    rest
-}
 
-pub(super) fn serialize_configs<S: Serializer>(
-    configs: &Configs,
-    to: S,
-) -> Result<S::Ok, S::Error> {
-    without_tables(configs).serialize(to)
+    pub(super) fn remove_encoded_row(&mut self, id: TableId, key: &[u8]) {
+        let Some(rows) = self.tables.0.get_mut(&id) else { return };
+        rows.remove(key);
+        if rows.is_empty() {
+            self.tables.0.remove(&id);
+        }
+    }
 }

@@ -5,7 +5,7 @@
 use super::{
     BATCH_VERSION, BrokerChangeRecord, FORMAT_FEATURE, FORMAT_LEVEL_MAX, LeaderRecovery, MetadataBatch, MetadataImage,
     MetadataRecord, PartitionChangeRecord, PartitionImage, PartitionRecord, RegisterBrokerRecord,
-    Replayed, TopicImage, TopicRecord, supported_features,
+    Replayed, TopicImage, TopicRecord, Features,
 };
 use crate::types::{
     BrokerEpoch, Endpoints, HostPort, LeaderEpoch, MetadataIndex, NodeId, PartitionEpoch, Uuid,
@@ -47,7 +47,7 @@ pub(crate) fn registration(node_id: i32, life: u8) -> RegisterBrokerRecord {
         directory_ids: vec![directory],
         endpoints: Endpoints { client: address(1), peer: address(2), admin: address(3) },
         rack: None,
-        features: supported_features(),
+        features: Features::supported(),
     }
 }
 

@@ -1,6 +1,5 @@
 //! A node for the tests of this module: a small image, and a controller that only records what it is asked.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use prometheus_client::registry::Registry;
 
 use super::{Front, Memory, Node};
 use crate::controller::{
-    ControllerReply, ControllerRequest, CreatableTopic, CreatedTopic, DeletedTopic, Refusal,
+    ControllerCall, ControllerReply, ControllerRequest, CreatableTopic, CreatedTopic, DeletedTopic, Refusal,
 };
 use crate::metadata::{
     BrokerImage, LeaderRecovery, MetadataImage, PartitionImage, RegisterBrokerRecord, TopicImage,
@@ -70,7 +69,7 @@ pub(super) fn image() -> MetadataImage {
             directory_ids: Vec::new(),
             endpoints,
             rack: None,
-            features: BTreeMap::new(),
+            features: Default::default(),
         };
         let broker = BrokerImage {
             registration,
@@ -139,13 +138,12 @@ impl Node for FakeNode {
         }])
     }
 
-    fn admin<'a>(
-        &'a self,
-        principal: &'a str,
-        request: ControllerRequest,
+    fn forward(
+        &self,
+        ControllerCall { principal, request, .. }: ControllerCall,
         _: Duration,
-    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
-        self.asked.lock().push((principal.to_owned(), request.clone()));
+    ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
+        self.asked.lock().push((principal, request.clone()));
         let refusal = self.refusal.lock().clone();
         let reply = match request {
             ControllerRequest::CreateTopics { topics, .. } => {
@@ -164,8 +162,9 @@ impl Node for FakeNode {
                 let results = vec![refusal.map_or(Ok(deleted), Err)];
                 Ok(ControllerReply::DeleteTopics { results, index: 43 })
             }
-            ControllerRequest::AlterConfigs { changes, .. } if changes.is_empty() => refusal
-                .map_or(Ok(ControllerReply::AlterConfigs { results: Vec::new(), index: 43 }), Err),
+            request if request == ControllerRequest::read_barrier() => {
+                refusal.map_or(Ok(ControllerReply::Drain { index: 43 }), Err)
+            }
             ControllerRequest::AlterConfigs { .. } => {
                 let results = vec![refusal.map_or(Ok(()), Err)];
                 Ok(ControllerReply::AlterConfigs { results, index: 43 })

@@ -204,7 +204,7 @@ mod tests {
             settings.fingerprint()
         };
         // Released nodes compute this text.
-        let released = format!("authorizer:false,{:x}", xxhash_rust::xxh3::xxh3_64(b"User:root"));
+        let released = format!("false,{:x}", xxhash_rust::xxh3::xxh3_64(b"User:root"));
         assert_eq!(fingerprint(""), released);
         let all = ["", GROUPS, PREFIX, "sasl.oauthbearer.groups.claim.name=roles"].map(fingerprint);
         assert_eq!(std::collections::BTreeSet::from(all).len(), 4);

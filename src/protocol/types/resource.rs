@@ -31,33 +31,10 @@ pub enum ConfigResource {
     Cluster,
     /// A group of consumers, whether it is there yet or not.
     Group(Arc<str>),
-}
-
-/// [`ConfigResource`] is stored, so newer kinds are topics with names that no topic can have.
-const SUBSCRIPTION_PREFIX: &str = "/client-metrics/";
-const KEPT_THROTTLES: &str = "/kept-throttles";
-
-impl ConfigResource {
     /// A client metrics subscription (KIP-714).
-    pub fn subscription(name: &str) -> Self {
-        Self::Topic(format!("{SUBSCRIPTION_PREFIX}{name}").into())
-    }
-
-    pub fn subscription_name(&self) -> Option<&str> {
-        let Self::Topic(name) = self else { return None };
-        name.strip_prefix(SUBSCRIPTION_PREFIX)
-    }
-
-    /// Its keys are the topics whose replication throttles stay set after their moves have ended.
-    pub fn kept_throttles() -> Self {
-        Self::Topic(KEPT_THROTTLES.into())
-    }
-
-    /// Whether it is one of the above, which belong to the cluster and not to a topic.
-    pub fn is_reserved(&self) -> bool {
-        self.subscription_name().is_some()
-            || matches!(self, Self::Topic(name) if **name == *KEPT_THROTTLES)
-    }
+    ClientMetrics(Arc<str>),
+    /// Its keys are the topics whose replication throttles stay set after their moves have ended. No request names it.
+    KeptThrottles,
 }
 
 impl fmt::Display for HostPort {

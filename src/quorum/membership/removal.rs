@@ -6,13 +6,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 
 use crate::Quorum;
 use crate::controller::envelope::Request;
-use crate::controller::{CheckRemoval, ControllerCall, ControllerReply, Refusal};
-use crate::protocol::native::Kind;
+use crate::controller::{CheckRemoval, ControllerCall};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks;
@@ -47,13 +45,7 @@ impl Quorum {
         let (status, mut asked) = (self.status(), Vec::new());
         for member in status.voters.iter().chain(&status.learners) {
             if member.node_id != check.node_id {
-                asked.push(self.inner.transport.call::<_, Result<ControllerReply, Refusal>>(
-                    &member.peer,
-                    Kind::Controller,
-                    &call,
-                    Bytes::new(),
-                    CHECK_INTERVAL,
-                ));
+                asked.push(self.inner.call_controller(&member.peer, &call, CHECK_INTERVAL));
             }
         }
         let mut replies = join_all(asked).await.into_iter().flatten().flatten();

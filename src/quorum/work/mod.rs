@@ -21,18 +21,16 @@ use serde::de::DeserializeOwned;
 use self::acting::Term;
 use self::permits::Permits;
 pub(super) use self::reporting::run;
-use super::report::describe_call;
 use super::transport::Transport;
 use super::{Error, Inner, Quorum};
-use crate::codec;
 #[cfg(doc)]
 use crate::controller::judge::Judge;
 use crate::controller::judge::{
     BrokerOutcomes, BrokerWork, Finding, ListFindings, Permit, Standing, WorkReportV2,
 };
 use crate::net::Reply;
-use crate::protocol::envelope::{self, Message, Sealed};
-use crate::protocol::native::{Kind, WireError};
+use crate::protocol::envelope::{self, Form, Message, Sealed};
+use crate::protocol::native::{Kind, NodeHello, WireError};
 use crate::types::cluster_clock::ClusterClock;
 use crate::types::gather::Gather;
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId, TopicIdPartition, tasks, time};
@@ -115,10 +113,14 @@ async fn ask<R: DeserializeOwned>(
     transport: &Transport,
     to: &HostPort,
     sealed: &Sealed,
+    form: Form,
     within: Duration,
 ) -> Option<R> {
-    let payload = codec::encode(sealed).into();
-    transport.call(to, Kind::Controller, &describe_call(), payload, within).await.ok()?
+    let answer = match form {
+        Form::Level8 => super::bridge_8::call_work(transport, to, sealed, within).await,
+        Form::Current => transport.call(to, Kind::Work, sealed, bytes::Bytes::new(), within).await,
+    };
+    answer.ok()?
 }
 
 impl Quorum {
@@ -156,8 +158,14 @@ impl Quorum {
             loop {
                 let found = match node.answering_controller() {
                     Some((id, member)) if id != node.me => {
-                        ask(&node.transport, &member.peer, &question, node.config.broker_session)
-                            .await
+                        ask(
+                            &node.transport,
+                            &member.peer,
+                            &question,
+                            node.identity.form(),
+                            node.config.broker_session,
+                        )
+                        .await
                     }
                     _ => node.contacts.work.findings(),
                 };
@@ -172,7 +180,12 @@ impl Quorum {
 }
 
 impl Inner {
-    pub(super) fn on_work_call(&self, from: NodeId, sealed: &Sealed) -> Result<Reply, WireError> {
+    pub(super) fn on_work_call(
+        &self,
+        from: Option<NodeHello>,
+        sealed: &Sealed,
+    ) -> Result<Reply, WireError> {
+        let from = from.ok_or(WireError::Unexpected)?.node_id;
         let malformed = |error: envelope::Error| WireError::Malformed(error.to_string());
         if sealed.number() == ListFindings::SCHEMA.number {
             let ListFindings = sealed.open().map_err(malformed)?;

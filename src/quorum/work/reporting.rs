@@ -132,9 +132,9 @@ impl Inner {
             } else if let Some(Member { peer, .. }) = members.get_node(&id).cloned() {
                 let (transport, contacts) = (self.transport.clone(), self.contacts.clone());
                 let sealed = Sealed::new(report);
-                let within = self.config.broker_session;
+                let (form, within) = (self.identity.form(), self.config.broker_session);
                 tasks::spawn(boxed(async move {
-                    let answer = ask(&transport, &peer, &sealed, within).await;
+                    let answer = ask(&transport, &peer, &sealed, form, within).await;
                     contacts.work.on_answer(id, sent, answer);
                 }));
             }

@@ -34,7 +34,6 @@ pub struct AclSettings {
 impl AclSettings {
     pub const KEYS: [&str; 5] =
         [CLASS, SUPER_USERS, ALLOW_IF_NO_ACL, GROUPS_CLAIM, PRINCIPAL_PREFIX];
-    pub(crate) const FINGERPRINT_PREFIX: &str = "authorizer:";
     pub const STANDARD_CLASS: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
     /// Parses the authorizer settings. `get` returns the value of a key, if set. Returns `None` if
@@ -74,7 +73,7 @@ impl AclSettings {
     /// it among the features of their registration.
     pub fn fingerprint(&self) -> String {
         let users = Vec::from_iter(self.super_users.iter().cloned()).join(";");
-        let (prefix, users) = (Self::FINGERPRINT_PREFIX, xxh3_64(users.as_bytes()));
+        let users = xxh3_64(users.as_bytes());
         // An unset setting adds nothing, so that the fingerprint equals that of a release without the setting.
         let part = |mark: &str, value: &str| match value {
             "" => String::new(),
@@ -82,7 +81,7 @@ impl AclSettings {
         };
         let (groups, names) =
             (part(GROUPS_MARK, &self.groups_claim), part(",prefix=", &self.principal_prefix));
-        format!("{prefix}{},{users:x}{groups}{names}", self.allow_if_no_acl)
+        format!("{},{users:x}{groups}{names}", self.allow_if_no_acl)
     }
 
     /// Returns true if the broker has an authorizer and takes groups from OAuth tokens.
@@ -93,7 +92,7 @@ impl AclSettings {
     /// Returns the authorizer fingerprint in a broker's registration, or `None` if the broker has
     /// no authorizer.
     pub fn fingerprint_of(broker: &RegisterBrokerRecord) -> Option<&String> {
-        broker.features.keys().find(|key| key.starts_with(Self::FINGERPRINT_PREFIX))
+        broker.features.authorizer.as_ref()
     }
 
     /// Returns warnings about settings that are valid but probably mistakes.

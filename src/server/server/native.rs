@@ -27,7 +27,7 @@ use super::request_latency::RequestLatency;
 use super::{HALF_CLOSE_WAIT, ServerConfig, UNREAD_REPLY};
 use crate::broker::usage::Client;
 use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, cold_read, disk_watch};
-use crate::controller::{ControllerCall, Refusal};
+use crate::controller::{Refusal, bridge_8};
 use crate::metadata::format::level_8::reasons::refusal_as_error;
 use crate::net::login::accept_login;
 use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
@@ -393,8 +393,9 @@ impl Service {
                 Ok(Reply::new(&operations.replica_state(context, partition)))
             }
             Kind::Controller => {
-                let call: ControllerCall = body(&frame)?;
-                Ok(Reply::new(&operations.submit_call(context, call, ADMIN_WAIT_MAX).await))
+                let (call, form) = bridge_8::read_call(body(&frame)?);
+                let reply = operations.submit_call(context, call, ADMIN_WAIT_MAX).await;
+                Ok(Reply::new(&bridge_8::write_reply(reply, form)))
             }
             _ if Sealed::is_in(&frame) => Ok(operations.enveloped_call(context, &frame).await),
             _ => Err(WireError::Unexpected),

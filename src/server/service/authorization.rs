@@ -219,10 +219,12 @@ impl Service {
 impl<'a> From<&'a ConfigResource> for Resource<'a> {
     fn from(resource: &'a ConfigResource) -> Self {
         match resource {
-            _ if resource.is_reserved() => Self::Cluster,
             ConfigResource::Topic(name) => Self::Topic(name),
             ConfigResource::Group(name) => Self::Group(name),
-            ConfigResource::Broker(_) | ConfigResource::Cluster => Self::Cluster,
+            ConfigResource::Broker(_)
+            | ConfigResource::Cluster
+            | ConfigResource::ClientMetrics(_)
+            | ConfigResource::KeptThrottles => Self::Cluster,
         }
     }
 }

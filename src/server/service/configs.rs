@@ -30,7 +30,7 @@ impl Service {
         mut change: ConfigChange,
     ) -> Result<ConfigChange, Refusal> {
         self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
-        let image = self.node.image().without_security();
+        let image = self.node.image();
         let mut unnamed = image.configs.get(&change.resource).cloned().unwrap_or_default();
         for (key, _) in &change.operations {
             unnamed.remove(key);
@@ -67,8 +67,15 @@ impl Service {
         change: &mut ConfigChange,
     ) -> Result<(), Refusal> {
         self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        // At format level 8 such names stand for other resources, which need other permissions.
+        if let ConfigResource::Topic(name) = &change.resource
+            && name.starts_with('/')
+        {
+            let message = format!("there is no topic {name}");
+            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+        }
         self.spare_schemas_from_loss(change)?;
-        if matches!(change.resource, ConfigResource::Topic(_) | ConfigResource::Group(_))
+        if !matches!(change.resource, ConfigResource::Broker(_) | ConfigResource::Cluster)
             || change.operations.iter().all(|(key, _)| cluster_def(key).is_some())
         {
             return Ok(());
@@ -173,7 +180,7 @@ impl BrokerService {
         self.authorize(context, AclOperation::DescribeConfigs, Resource::Cluster)?;
         let image = self.broker.image();
         let configured = image.configs.keys().filter(|resource| {
-            matches!(resource, ConfigResource::Group(_)) || resource.subscription_name().is_some()
+            matches!(resource, ConfigResource::Group(_) | ConfigResource::ClientMetrics(_))
         });
         let brokers = self.listed_brokers(&self.view(context)).into_iter();
         let brokers = brokers.map(|broker| ConfigResource::Broker(NodeId(broker.node_id)));

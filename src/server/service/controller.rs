@@ -9,14 +9,13 @@ use super::AclOperation::{Alter, Create, Delete, Describe};
 use super::denied::Denied;
 use super::hiding::Hiding;
 use super::{Policy, RequestContext, Resource, Service};
-use crate::controller::envelope::Opened;
 use crate::controller::roles::ChangeRole;
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, OperationRequest, Refusal, TopicSelector,
+    bridge_8,
 };
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::Message;
 use crate::protocol::native::{Frame, Kind};
 use crate::types::{MetadataIndex, random};
 
@@ -31,10 +30,13 @@ impl Policy {
         if self.delete_topic_enable || frame.kind != Kind::Controller {
             return None;
         }
-        let call: ControllerCall = frame.body().ok()?;
-        let opened = call.request.enveloped().and_then(Result::ok);
-        let deletes = matches!(call.request, ControllerRequest::DeleteTopics { .. });
-        (deletes || opened.is_some_and(|it| it.access.deletes_topic())).then(deletion_disabled)
+        let deletes = match bridge_8::read_call(frame.body().ok()?).0.request {
+            ControllerRequest::Numbered(it) => {
+                it.opened().is_ok_and(|it| it.access.deletes_topic())
+            }
+            request => matches!(request, ControllerRequest::DeleteTopics { .. }),
+        };
+        deletes.then(deletion_disabled)
     }
 }
 
@@ -123,18 +125,18 @@ impl Service {
         let on_cluster = |operation| {
             self.authorize(context, operation, Resource::Cluster).map(|()| Denied::none())
         };
-        if let Some(opened) = request.enveloped() {
-            let Opened { access, schema, .. } = opened?;
-            // Nodes without an authorizer refuse to start once a role's ACLs exist.
-            if schema.number == ChangeRole::SCHEMA.number {
-                self.admit_acl_request(context, Alter)?;
-            }
-            if access.deletes_topic() {
-                self.policy.require_deletion_enabled()?;
-            }
-            return self.require_access(context, &access).map(|()| Denied::none());
-        }
         match request {
+            ControllerRequest::Numbered(request) => {
+                let access = &request.opened()?.access;
+                // Nodes without an authorizer refuse to start once a role's ACLs exist.
+                if request.is::<ChangeRole>() {
+                    self.admit_acl_request(context, Alter)?;
+                }
+                if access.deletes_topic() {
+                    self.policy.require_deletion_enabled()?;
+                }
+                self.require_access(context, access).map(|()| Denied::none())
+            }
             ControllerRequest::CreateTopics { topics, .. } => {
                 // A client must not choose an id: that of a deleted topic could bring its records back.
                 for topic in topics.iter_mut() {

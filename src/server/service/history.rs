@@ -127,9 +127,7 @@ fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::PartitionChange(it) => {
             format!("{}-{}: {}", name(&it.topic_id), it.partition, state(&it.state))
         }
-        MetadataRecord::Config { .. } if let Some(change) = record.row_change() => {
-            change.describe(image)?
-        }
+        MetadataRecord::Row(change) => change.describe(image)?,
         MetadataRecord::Config { resource, key, value } => config(resource, key, value.as_deref()),
         MetadataRecord::ProducerIds { next } => format!("producer ids below {next} allocated"),
         MetadataRecord::FeatureLevel { name, level } => format!("feature {name} at level {level}"),
@@ -204,10 +202,8 @@ fn quotas(values: &QuotaValues) -> String {
 
 fn config(resource: &ConfigResource, key: &str, value: Option<&str>) -> String {
     let owner = match resource {
-        _ if let Some(name) = resource.subscription_name() => {
-            format!("client metrics subscription {name}")
-        }
-        _ if resource.is_reserved() => "topics that keep their throttles".to_owned(),
+        ConfigResource::ClientMetrics(name) => format!("client metrics subscription {name}"),
+        ConfigResource::KeptThrottles => "topics that keep their throttles".to_owned(),
         ConfigResource::Topic(name) => format!("topic {name}"),
         ConfigResource::Group(name) => format!("group {name}"),
         ConfigResource::Broker(id) => format!("broker {id}"),

@@ -53,7 +53,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::controller::{ControllerReply, ControllerRequest};
+    use crate::controller::{ControllerCall, ControllerReply};
     use crate::metadata::MetadataImage;
     use crate::net::BoxFuture;
     use crate::protocol::native::{ConfigView, QuorumStatus};
@@ -88,12 +88,11 @@ mod tests {
             unreachable!()
         }
 
-        fn admin<'a>(
-            &'a self,
-            _: &'a str,
-            _: ControllerRequest,
+        fn forward(
+            &self,
+            _: ControllerCall,
             _: Duration,
-        ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
+        ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
             unreachable!()
         }
     }

@@ -13,9 +13,9 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::{Principal, RequestContext, Service};
-use crate::controller::Refusal;
 use crate::controller::envelope::Request;
 use crate::controller::logins::ChangeLogin;
+use crate::controller::{ControllerCall, Refusal};
 use crate::metadata::logins::{ConsoleLogin, LoginKey};
 use crate::protocol::ErrorCode;
 use crate::quorum::Quorum;
@@ -178,6 +178,9 @@ impl Service {
     /// Returns once every live broker has applied the change.
     async fn change_login(&self, user: &str, change: &ChangeLogin) -> Result<(), Refusal> {
         let principal = Principal::user(user);
-        self.node.admin(principal.as_str(), change.to_request(), CHANGE_TIMEOUT).await.map(drop)
+        self.node
+            .forward(ControllerCall::new(principal.as_str(), change.to_request()), CHANGE_TIMEOUT)
+            .await
+            .map(drop)
     }
 }

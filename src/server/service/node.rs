@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::broker::Broker;
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::MetadataImage;
 use crate::net::BoxFuture;
 use crate::protocol::native::{ConfigView, QuorumStatus};
@@ -19,23 +19,12 @@ pub trait Node: Send + Sync + 'static {
     /// Checks whether the node is ready to serve clients. The error is the reason why it is not.
     fn readiness(&self) -> Result<(), String>;
     fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal>;
-    /// Forwards `request` to the active controller, and waits until every live broker has applied the resulting change.
-    fn admin<'a>(
-        &'a self,
-        principal: &'a str,
-        request: ControllerRequest,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>>;
-
-    /// Like [`Node::admin`], for a request that may carry an idempotency key. The default implementation drops the key;
-    /// a node that serves native-protocol clients passes it on.
+    /// Forwards `call` to the active controller, and waits until every live broker has applied the resulting change.
     fn forward(
         &self,
         call: ControllerCall,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
-        Box::pin(async move { self.admin(&call.principal, call.request, timeout).await })
-    }
+    ) -> BoxFuture<'_, Result<ControllerReply, Refusal>>;
 }
 
 /// A broker as a [`Node`].
@@ -56,15 +45,6 @@ impl Node for BrokerNode {
 
     fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal> {
         self.0.describe_configs(resource)
-    }
-
-    fn admin<'a>(
-        &'a self,
-        principal: &'a str,
-        request: ControllerRequest,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
-        self.forward(ControllerCall::new(principal, request), timeout)
     }
 
     fn forward(

@@ -13,7 +13,8 @@ use super::conditions::Observation;
 use super::{RequestContext, Resource, Service};
 use crate::controller::judge::Finding;
 use crate::controller::{
-    ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal, StopCheck,
+    ControllerCall, ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal,
+    StopCheck,
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::Symptom;
@@ -126,7 +127,10 @@ impl Service {
     /// Returns the active controller's quorum status, after waiting for the local metadata image to catch up with it.
     async fn current_quorum(&self) -> Result<QuorumStatus, &'static str> {
         let deadline = time::now() + FRESHNESS_TIMEOUT;
-        let asked = self.node.admin("probe", ControllerRequest::DescribeQuorum, FRESHNESS_TIMEOUT);
+        let asked = self.node.forward(
+            ControllerCall::new("probe", ControllerRequest::DescribeQuorum),
+            FRESHNESS_TIMEOUT,
+        );
         let Ok(ControllerReply::Quorum(quorum)) = asked.await else {
             return Err(NO_ANSWER);
         };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::AclOperation::{Alter, Describe};
 use super::{RequestContext, Resource, Service};
-use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::QuorumMember;
 use crate::quorum::{self, QuorumReport};
@@ -96,7 +96,11 @@ impl Service {
             return Ok(self.view_of(&report.map_err(|error| timed_out(&error))?));
         }
         let principal = context.principal().as_str();
-        match self.node.admin(principal, ControllerRequest::DescribeQuorum, timeout).await? {
+        match self
+            .node
+            .forward(ControllerCall::new(principal, ControllerRequest::DescribeQuorum), timeout)
+            .await?
+        {
             ControllerReply::Quorum(status) => {
                 Ok(self.view_of(&QuorumReport { status, members: Default::default() }))
             }

@@ -189,6 +189,7 @@ async fn a_mirror_refuses_changes_and_says_where_to_make_them() {
             ("topic alter t --partitions 2", "add partitions at the source"),
             ("topic config t --set retention.ms=1000", "change retention.ms at the source"),
             ("topic delete t", "`kontiki link failover l --topic t`"),
+            ("topic delete t --dry-run", "`kontiki link failover l --topic t`"),
         ] {
             target.refused(line, &[reason, "POLICY_VIOLATION"]);
         }

@@ -164,7 +164,7 @@ impl Driver<'_> {
         };
         let (answer, asked) =
             retry(async || cluster.at(cluster.any_broker()?, ask.clone()).await).await.ok()?;
-        let Ok(ControllerReply::Operation { index, .. }) = answer else {
+        let Ok(ControllerReply::Numbered { index, .. }) = answer else {
             if !self.model.is_rolled_back() {
                 self.report(Anomaly::Blocked, None, format!("{summary}: {answer:?}"));
             }

@@ -40,7 +40,7 @@ impl Bench {
 
     fn set(&mut self, name: &str, configs: &[(&str, &str)]) {
         let configs = configs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned()));
-        self.image.configs.insert(ConfigResource::subscription(name), configs.collect());
+        self.image.configs.insert(ConfigResource::ClientMetrics(name.into()), configs.collect());
     }
 
     fn situation(&self) -> Situation<'_> {

@@ -18,8 +18,8 @@ use crate::broker::usage::backlog::MeasureBacklogs;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
 use crate::net::{self, BoxFuture, Reply};
-use crate::protocol::envelope::{FRAME_KIND, Message, Registry, Schema, Sealed};
-use crate::protocol::native::Frame;
+use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
+use crate::protocol::native::{Frame, Kind};
 use crate::types::NodeId;
 
 /// The handlers of all broker-to-broker calls, one for each version of a call.
@@ -75,7 +75,7 @@ impl Broker {
         if let Err(refusal) = require_level(&self.image(), C::SCHEMA.level) {
             return Ok(Err(refusal));
         }
-        Ok(self.call_peer(node_id, FRAME_KIND, &Sealed::new(call), within).await?.0)
+        Ok(self.call_peer(node_id, Kind::Message, &Sealed::new(call), within).await?.0)
     }
 
     pub(in crate::broker) async fn on_enveloped_call(self: Arc<Self>, frame: Frame) -> Reply {

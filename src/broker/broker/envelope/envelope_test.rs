@@ -17,7 +17,7 @@ use crate::controller::Refusal;
 use crate::metadata::Durability;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::testing::{Unfinalized, schema, unreadable};
-use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::{NodeId, Offset, TopicIdPartition};
 
@@ -119,7 +119,7 @@ impl Pair {
     /// format level allows it.
     async fn call(&self, sealed: &Sealed) -> Result<(u8, NodeId), Refusal> {
         let broker = self.nodes.broker(NodeId(1));
-        broker.call_peer(NodeId(2), FRAME_KIND, sealed, LONG).await.unwrap().0
+        broker.call_peer(NodeId(2), Kind::Message, sealed, LONG).await.unwrap().0
     }
 }
 
@@ -158,7 +158,7 @@ async fn an_unreadable_envelope_gets_an_error_and_the_stream_survives() {
         let error = frames[0].body::<WireError>().unwrap().to_string();
         assert!(error.contains(words), "{error}");
     };
-    let frame = |sealed: &Sealed| Frame::new(FRAME_KIND, slot.into(), sealed);
+    let frame = |sealed: &Sealed| Frame::new(Kind::Message, slot.into(), sealed);
     for (sealed, words) in unreadable(AskLogEnd::SCHEMA) {
         on_push(&frame(&sealed), slot, &pair.follower, &replies);
         assert_error(&words);
@@ -198,7 +198,8 @@ fn an_unsent_message_is_replaced_by_the_next_of_its_kind_and_slot() {
     for (slot, token) in [(1, 1), (2, 2), (1, 3)] {
         post(&outbox, slot, &sealed(token)).unwrap();
     }
-    let expected = [Frame::new(FRAME_KIND, 1, &sealed(3)), Frame::new(FRAME_KIND, 2, &sealed(2))];
+    let expected =
+        [Frame::new(Kind::Message, 1, &sealed(3)), Frame::new(Kind::Message, 2, &sealed(2))];
     assert_eq!(outbox.take_posted(), expected);
     assert!(outbox.take_posted().is_empty());
 }

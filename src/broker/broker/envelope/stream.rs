@@ -18,7 +18,7 @@ use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
 use crate::net::Limits;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{Error, FRAME_KIND, Message, Registry, Schema, Sealed};
+use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed};
 use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, Kind, WireError};
 use crate::types::log::warn;
 
@@ -48,7 +48,7 @@ const fn push<P: Push>() -> (Schema, PushHandler) {
 }
 
 pub(in crate::broker) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Result<(), Refusal> {
-    let frame = Frame::new(FRAME_KIND, slot.into(), sealed);
+    let frame = Frame::new(Kind::Message, slot.into(), sealed);
     let size = FRAME_HEADER_SIZE + frame.body.len();
     // The receiver would close the stream of all partitions.
     if size > Limits::DEFAULT.frame_size_max {

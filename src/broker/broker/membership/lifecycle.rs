@@ -26,7 +26,7 @@ use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatReply, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
 };
-use crate::metadata::{RegisterBrokerRecord, partition_limit, supported_features};
+use crate::metadata::{Features, RegisterBrokerRecord};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
 use crate::types::log::{info, warn};
@@ -245,25 +245,21 @@ impl Lifecycle {
         let identity = &self.identity;
         let (mut directory_ids, unread_dirs) = self.offline.directory_ids();
         directory_ids.extend(retired);
-        let mut registration = RegisterBrokerRecord {
+        let registration = RegisterBrokerRecord {
             node_id: identity.node_id,
             incarnation: identity.incarnation,
             raft_node_id: identity.directory_id.raft_node_id(),
             directory_ids,
             endpoints: self.endpoints.clone(),
             rack: self.rack.clone(),
-            features: supported_features(),
+            features: Features {
+                static_defaults: self.publication.statics.advertised(),
+                partitions_max: self.partitions_max,
+                has_bucket: self.has_bucket,
+                takes_backups: self.takes_backups,
+                ..Features::supported()
+            },
         };
-        self.publication.statics.advertise(&mut registration.features);
-        if self.has_bucket {
-            crate::metadata::tier::advertise_bucket(&mut registration.features);
-        }
-        if self.takes_backups {
-            crate::metadata::tier::advertise_backups(&mut registration.features);
-        }
-        if let Some(partitions_max) = self.partitions_max {
-            partition_limit::advertise(&mut registration.features, partitions_max);
-        }
         self.call(ControllerRequest::RegisterBroker(RegisterBrokerRequest {
             cluster_id: identity.cluster_id().unwrap_or(crate::types::Uuid::ZERO),
             registration,

@@ -12,7 +12,8 @@ use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
 use crate::metadata::BrokerImage;
 use crate::net::Peers;
-use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::envelope::{Message, Schema, Sealed};
+use crate::protocol::native::Kind;
 use crate::storage::LogDirs;
 use crate::types::NodeId;
 use crate::types::tasks::{spawn_blocking, timeout};
@@ -83,7 +84,7 @@ impl SpaceReader {
         }
         let (address, call) =
             (&broker.registration.endpoints.peer, Sealed::new(&ListFullDirectories));
-        let asked = self.peers.call(address, FRAME_KIND, &call, Bytes::new(), READ_TIMEOUT);
+        let asked = self.peers.call(address, Kind::Message, &call, Bytes::new(), READ_TIMEOUT);
         let (reply, _): (Result<Vec<FullDirectory>, Refusal>, _) = asked.await.ok()?;
         reply.ok()
     }

@@ -16,7 +16,8 @@ use crate::broker::envelope::calls::PeerCall;
 use crate::controller::Refusal;
 use crate::metadata::BrokerImage;
 use crate::net::Peers;
-use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::envelope::{Message, Schema, Sealed};
+use crate::protocol::native::Kind;
 use crate::types::metrics::Latency;
 use crate::types::{NodeId, TimestampMs, time};
 
@@ -111,7 +112,7 @@ impl TrafficReader {
             return Err("it is fenced".to_owned());
         }
         let (address, call) = (&broker.registration.endpoints.peer, Sealed::new(&ReadTraffic));
-        let asked = self.peers.call(address, FRAME_KIND, &call, Bytes::new(), READ_TIMEOUT);
+        let asked = self.peers.call(address, Kind::Message, &call, Bytes::new(), READ_TIMEOUT);
         let (reply, _): (Result<TrafficCounters, Refusal>, _) =
             asked.await.map_err(|error| error.to_string())?;
         reply.map_err(|refusal| refusal.message)

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::demotion::schema;
-use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
-use crate::protocol::native::Frame;
+use crate::protocol::envelope::{Error, Message, Schema, Sealed};
+use crate::protocol::native::{Frame, Kind};
 
 /// The most regular replica streams from one leader broker. Each can have an additional catch-up stream.
 pub(in crate::broker) const STREAMS_MAX: u32 = 8;
@@ -34,7 +34,7 @@ impl StreamNumber {
     }
 
     pub(super) fn to_frame(self) -> Option<Frame> {
-        (self != Self::FIRST).then(|| Frame::new(FRAME_KIND, REQUEST_ID, &Sealed::new(&self)))
+        (self != Self::FIRST).then(|| Frame::new(Kind::Message, REQUEST_ID, &Sealed::new(&self)))
     }
 
     pub(super) fn from_frame(frame: &Frame) -> Result<Option<Self>, Error> {

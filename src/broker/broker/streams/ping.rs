@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::outbox::Outbox;
 use crate::metadata::demotion::schema;
-use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
-use crate::protocol::native::Frame;
+use crate::protocol::envelope::{Error, Message, Schema, Sealed};
+use crate::protocol::native::{Frame, Kind};
 
 /// The request id of a ping frame. Other frames on a replica stream carry the 32-bit number of a partition subscription
 /// there, so this id cannot collide with them.
@@ -26,7 +26,7 @@ impl Message for Ping {
 
 impl Ping {
     pub(super) fn to_frame(&self) -> Frame {
-        Frame::new(FRAME_KIND, REQUEST_ID, &Sealed::new(self))
+        Frame::new(Kind::Message, REQUEST_ID, &Sealed::new(self))
     }
 
     pub(super) fn is_in(frame: &Frame) -> bool {

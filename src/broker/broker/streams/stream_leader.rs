@@ -367,7 +367,7 @@ impl Stream {
             let has_frame = self.next_frame(&mut push);
             // What was posted while the batches were read concerns them.
             for frame in self.outbox.take_posted() {
-                writer.write_frame(&frame).await?;
+                writer.write_frame(&self.publication.image().form().frame(frame)).await?;
             }
             if has_frame {
                 push.encode_head();

@@ -74,7 +74,7 @@ impl Tiering {
         let failed = |reason: &str| Error::Failed(format!("cannot update the metadata: {reason}"));
         let reply = self.control.submit(call, CONTROLLER_TIMEOUT).await;
         match reply.map_err(|it| failed(&it.0))?.map_err(|it| failed(&it.message))? {
-            ControllerReply::Operation { index, .. } => {
+            ControllerReply::Numbered { index, .. } => {
                 let applied = timeout(CONTROLLER_TIMEOUT, self.publication.wait_applied(index));
                 applied.await.map_err(|_| failed("this broker is behind"))
             }

@@ -295,7 +295,7 @@ impl Tiering {
         delta: &MetadataDelta,
         registry: &Registry,
     ) {
-        if old.configs.ptr_eq(&new.configs) {
+        if old.tables.is_same(&new.tables) && old.configs.ptr_eq(&new.configs) {
             return;
         }
         let mut ids = Vec::from_iter(new.rows::<Tier>().changes_since(&old.rows()).map(|it| it.0));

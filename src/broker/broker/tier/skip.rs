@@ -62,7 +62,7 @@ impl Replica {
 
     fn lets_skip(&self, follower: NodeId) -> bool {
         let has_bucket = |image: &MetadataImage| {
-            image.broker(follower).is_some_and(|it| it.registration.has_bucket())
+            image.broker(follower).is_some_and(|it| it.registration.features.has_bucket)
         };
         self.tiering.settings.load().skips_tiered
             && self.tiering.publication.with_image(has_bucket)

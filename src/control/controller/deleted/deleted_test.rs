@@ -8,7 +8,6 @@ use crate::controller::{
     ControllerReply, ControllerRequest, CreatableTopic, MorePartitions, TopicSelector,
 };
 use crate::metadata::deleted::{EarlyPurges, UNDELETE_WINDOW, Undeletion, hidden_name};
-use crate::metadata::partition_limit;
 use crate::metadata::test_support::{apply, uuid};
 use crate::types::{ConfigResource, NodeId};
 
@@ -180,7 +179,7 @@ fn a_deadline_that_was_missed_by_far_starts_a_new_window() {
 fn a_creation_beyond_max_partitions_purges_the_oldest_deleted_topics_that_it_needs() {
     let mut world = world();
     let broker = std::sync::Arc::make_mut(world.image.brokers.get_mut(&NodeId(1)).unwrap());
-    partition_limit::advertise(&mut broker.registration.features, 5);
+    broker.registration.features.partitions_max = Some(5);
     world.create("u", 2, &[&[1], &[2]]);
     delete_named(&mut world, "t");
     delete_named(&mut world, "u");

@@ -33,6 +33,12 @@ pub fn is_kept(window_ms: TimestampMs, name: &str) -> bool {
     window_ms > 0 && !is_system_topic(name)
 }
 
+/// Every rule by which the controller refuses to delete a live topic. A dry run applies the same.
+pub fn check_deletion(image: &MetadataImage, topic: &TopicImage) -> Result<(), Refusal> {
+    super::protection::check_deletion(image, &topic.name)?;
+    super::link::check_deletion(image, topic)
+}
+
 /// The records that delete a live topic: they hide it for the undelete window, or remove it if there is none.
 pub(super) fn deletion(
     image: &MetadataImage,
@@ -40,8 +46,7 @@ pub(super) fn deletion(
     principal: &str,
     topic: &TopicImage,
 ) -> Result<Vec<MetadataRecord>, Refusal> {
-    super::protection::check_deletion(image, &topic.name)?;
-    super::link::check_deletion(image, topic)?;
+    check_deletion(image, topic)?;
     if !is_kept(image.undelete_window_ms(), &topic.name) {
         return Ok(removal(image, topic));
     }

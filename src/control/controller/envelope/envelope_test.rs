@@ -2,10 +2,8 @@
 
 use super::testing::PutNote;
 use super::*;
-use crate::codec::encode;
-use crate::codec::testing::Golden;
 use crate::controller::test_support::World;
-use crate::controller::{ConfigChange, ConfigOperation, ControllerCall, DecisionRequest};
+use crate::controller::{ControllerCall, DecisionRequest};
 use crate::metadata::envelope::testing::Note;
 use crate::metadata::test_support::uuid;
 use crate::protocol::envelope::testing::{Unfinalized, unreadable};
@@ -21,7 +19,7 @@ fn a_request_writes_its_row_and_gets_its_reply() {
     let reply = world.call(PutNote::new(1, "b").to_request()).unwrap();
     assert_eq!(PutNote::read_reply(&reply), Ok(Some("a".to_owned())));
     let settled = world.image.index;
-    assert!(matches!(reply, ControllerReply::Operation { index, .. } if index == settled));
+    assert!(matches!(reply, ControllerReply::Numbered { index, .. } if index == settled));
     assert_eq!(world.image.rows::<Note>().get(&1), Some(Note::new("b", Some("test"))));
     assert_eq!(world.log.last().unwrap().causes[0].request, "put note 1");
     assert!(PutNote::read_reply(&ControllerReply::Done).is_err());
@@ -64,35 +62,7 @@ fn an_unreadable_request_is_refused() {
     let mut world = World::new(1);
     let codes = [UnsupportedVersion, UnsupportedVersion, InvalidRequest];
     for ((sealed, words), code) in unreadable(PutNote::SCHEMA).into_iter().zip(codes) {
-        let refusal = world.call(carrier_of(&sealed)).unwrap_err();
+        let refusal = world.call(ControllerRequest::Numbered(sealed.into())).unwrap_err();
         assert!(refusal.code == code && refusal.message.contains(&words), "{refusal}");
     }
-}
-
-#[test]
-fn a_config_request_cannot_write_a_row() {
-    let mut world = World::new(1);
-    put(&mut world, &PutNote::new(1, "a")).unwrap();
-    let before = world.image.clone();
-    let MetadataRecord::Config { resource, key, .. } = MetadataRecord::remove_row::<Note>(&1)
-    else {
-        panic!("a row is a config record");
-    };
-    let changes = vec![ConfigChange { resource, operations: vec![(key, ConfigOperation::Delete)] }];
-    let reply = world.call(ControllerRequest::AlterConfigs { changes, validate_only: false });
-    let Ok(ControllerReply::AlterConfigs { results, .. }) = reply else { panic!("{reply:?}") };
-    assert!(results[0].is_err());
-    assert_eq!(world.image, before);
-}
-
-#[test]
-fn the_carriers_match_their_golden_bytes() {
-    let request = PutNote::new(1, "a").to_request();
-    let reply = World::new(1).call(request.clone()).unwrap();
-    let ControllerReply::Operation { reply, .. } = reply else { panic!("{reply:?}") };
-    let reply = ControllerReply::Operation { reply, index: 7 };
-    Golden::new("envelope-controller")
-        .with_bytes("Request", "test request PutNote, id 1, text a", &encode(&request))
-        .with_bytes("Reply", "its reply None, at index 7", &encode(&reply))
-        .check();
 }

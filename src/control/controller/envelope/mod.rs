@@ -1,24 +1,20 @@
-//! Enveloped controller requests: versioned requests that are serialised inside an existing request type, the carrier.
-//! New kinds of request belong here.
+//! Numbered controller requests: each kind is a type that implements [`Request`]. New kinds of request belong here.
 //!
-//! The carrier is a `ReportOffline` without a node id, which no Kafka API or HTTP route can produce.
-//! The reply is carried by an `Operation` reply, which has a metadata index. Enveloped requests are
-//! therefore handled like all others: they are forwarded to the controller, deduplicated by idempotency key, checked
-//! against the format level, and can wait until all brokers have applied the result.
-//!
-//! Invariant: no other file knows which types are the carriers.
+//! They are handled like all others: forwarded to the controller, deduplicated by idempotency key, and checked against
+//! the format level. They can wait until all brokers have applied the result.
 
 #[cfg(test)]
 mod envelope_test;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
+use super::barrier::ReadBarrier;
 use super::deleted::{PurgeTopic, PurgeTopics, UndeleteTopic};
 use super::judge::Ruling;
 use super::link::{
@@ -34,15 +30,11 @@ use super::sync_quorum::ChangeSyncQuorums;
 use super::tier::{ChangeTiers, NoteBackup, ReportDamage};
 use super::topic_limits::ChangeLimits;
 use super::topic_use::ReportUses;
-use super::{
-    ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
-    Refusal, ReportOfflineRequest, StopCheck,
-};
+use super::{ControllerReply, ControllerRequest, Decision, DecisionContext, RECORDS_MAX, Refusal};
 use crate::metadata::security::AclOperation;
-use crate::metadata::{MetadataImage, MetadataRecord, OfflineImage};
+use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
-use crate::types::{BrokerEpoch, NodeId};
 
 /// The decoders of all enveloped controller requests, one for each version of each request.
 const REQUESTS: Registry<Handler> = Registry::new(&[
@@ -70,13 +62,12 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<SyncRole>(),
     request::<ChangeLimits>(),
     request::<ChangeSyncQuorums>(),
+    request::<ReadBarrier>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
     #[cfg(any(test, feature = "testing"))]
     request::<crate::protocol::envelope::testing::Unfinalized>(),
 ]);
-
-const KEY: &str = "/envelope";
 
 /// The permission that a client needs to send a controller request through a client listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,7 +96,7 @@ impl Access {
     }
 }
 
-pub trait Request: Message {
+pub trait Request: Message + Sync {
     /// The reply type. Its serialised form must not change within a version of the request.
     type Reply: Serialize + DeserializeOwned;
     /// True for a request that cannot be split, and may therefore exceed the limit on records. It must only remove rows.
@@ -130,19 +121,70 @@ pub trait Request: Message {
 
     /// Wraps this request in the `ControllerRequest` that `Service::submit` and `ControlPlane::submit` take.
     fn to_request(&self) -> ControllerRequest {
-        carrier_of(&Sealed::new(self))
+        ControllerRequest::Numbered(Sealed::new(self).into())
     }
 
     fn read_reply(reply: &ControllerReply) -> Result<Self::Reply, Refusal> {
-        Ok(sealed_reply(reply)?.open_under(Self::SCHEMA)?)
+        match reply {
+            ControllerReply::Numbered { reply, .. } => Ok(reply.open_under(Self::SCHEMA)?),
+            _ => Err(malformed("the controller answered another request").into()),
+        }
     }
 }
 
 type Handler = fn(&Sealed) -> Result<Opened, Error>;
 type Decided = Result<(Vec<MetadataRecord>, Sealed), Refusal>;
-type Decide = dyn FnOnce(&MetadataImage, &DecisionContext<'_>, &str) -> Decided + Send;
+type Decide = dyn Fn(&MetadataImage, &DecisionContext<'_>, &str) -> Decided + Send + Sync;
 
-/// An enveloped controller request of any kind, after decoding.
+/// A numbered request of any kind. It is decoded once, when it is made or received. One that cannot be decoded is still
+/// a request, so that its sender gets a refusal that says why.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(from = "Sealed", into = "Sealed")]
+pub struct Numbered(Arc<(Sealed, Result<Opened, Refusal>)>);
+
+impl Numbered {
+    pub fn sealed(&self) -> &Sealed {
+        &self.0.0
+    }
+
+    pub fn opened(&self) -> Result<&Opened, Refusal> {
+        self.0.1.as_ref().map_err(Refusal::clone)
+    }
+
+    pub fn is<R: Request>(&self) -> bool {
+        self.sealed().number() == R::SCHEMA.number
+    }
+}
+
+impl From<Sealed> for Numbered {
+    fn from(sealed: Sealed) -> Self {
+        let opened = REQUESTS.handler_of(&sealed).and_then(|(_, open)| open(&sealed));
+        Self(Arc::new((sealed, opened.map_err(Refusal::from))))
+    }
+}
+
+impl From<Numbered> for Sealed {
+    fn from(request: Numbered) -> Self {
+        request.sealed().clone()
+    }
+}
+
+impl PartialEq for Numbered {
+    fn eq(&self, other: &Self) -> bool {
+        self.sealed() == other.sealed()
+    }
+}
+
+impl Eq for Numbered {}
+
+impl fmt::Debug for Numbered {
+    /// Shows only the summary, because the request may hold secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.opened().map(|it| &it.summary).fmt(f)
+    }
+}
+
+/// What is known of a numbered request without its type; see [`Request`].
 pub struct Opened {
     pub schema: Schema,
     pub access: Access,
@@ -175,52 +217,15 @@ const fn request<R: Request>() -> (Schema, Handler) {
 
 impl Opened {
     pub(super) fn decide(
-        self,
+        &self,
         image: &MetadataImage,
         context: &DecisionContext<'_>,
         principal: &str,
     ) -> Result<Decision, Refusal> {
         let (records, reply) = (self.decide)(image, context, principal)?;
-        let carrier =
-            StopCheck { safe: false, reasons: vec![reply.to_text()], warnings: Vec::new() };
-        let reply = OperationReply::Stop(carrier);
         Ok(Decision {
             records: if self.is_change { records } else { Vec::new() },
-            reply: Ok(ControllerReply::Operation { reply, index: image.index }),
+            reply: Ok(ControllerReply::Numbered { reply, index: image.index }),
         })
-    }
-}
-
-impl ControllerRequest {
-    /// Decodes the request that is serialised inside this one. `None` if this request carries no envelope.
-    pub fn enveloped(&self) -> Option<Result<Opened, Refusal>> {
-        let Self::ReportOffline(ReportOfflineRequest { node_id: NodeId::NONE, offline, .. }) = self
-        else {
-            return None;
-        };
-        let sealed = Sealed::from_text(offline.directories.get(KEY)?);
-        let opened = sealed.and_then(|sealed| (REQUESTS.handler_of(&sealed)?.1)(&sealed));
-        Some(opened.map_err(Refusal::from))
-    }
-}
-
-pub fn carrier_of(sealed: &Sealed) -> ControllerRequest {
-    let directories = BTreeMap::from([(KEY.to_owned(), sealed.to_text())]);
-    ControllerRequest::ReportOffline(ReportOfflineRequest {
-        node_id: NodeId::NONE,
-        broker_epoch: BrokerEpoch::NONE,
-        offline: Arc::new(OfflineImage { directories, replicas: BTreeSet::new() }),
-        lossy: BTreeSet::new(),
-    })
-}
-
-fn sealed_reply(reply: &ControllerReply) -> Result<Sealed, Error> {
-    match reply {
-        ControllerReply::Operation { reply: OperationReply::Stop(carrier), .. }
-            if let [text] = &carrier.reasons[..] =>
-        {
-            Sealed::from_text(text)
-        }
-        _ => Err(malformed("the controller answered another request")),
     }
 }

@@ -63,7 +63,7 @@ impl Draft {
             }
         }
         for ((topic, key), mut items) in lists.into_iter().filter(|_| rate.is_some()) {
-            self.set(ConfigResource::kept_throttles(), &topic, None)?;
+            self.set(ConfigResource::KeptThrottles, &topic, None)?;
             let resource = ConfigResource::Topic(topic);
             let present = self.config(&resource, key).unwrap_or_default();
             if present.trim() != "*" {

@@ -2,14 +2,10 @@
 
 use super::*;
 use crate::controller::test_support::World;
-use crate::controller::{
-    ConfigChange, ConfigOperation, ControllerCall, ControllerRequest, DecisionRequest,
-    check_topic_name,
-};
+use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest};
 use crate::metadata::MetadataDelta;
 use crate::metadata::security::ScramMechanism::{Sha256, Sha512};
 use crate::metadata::security::*;
-use crate::types::ConfigResource;
 
 const OK: ErrorCode = ErrorCode::None;
 
@@ -270,7 +266,7 @@ fn the_token_limit_counts_each_requesters_stored_tokens() {
 }
 
 #[test]
-fn only_snapshots_carry_the_tables_and_config_requests_cannot_reach_them() {
+fn only_snapshots_carry_the_tables() {
     let mut world = world();
     let before = world.image.clone();
     codes(&mut world, SecurityRequest::CreateAcls(vec![acl("orders", PatternType::Literal)]));
@@ -280,22 +276,9 @@ fn only_snapshots_carry_the_tables_and_config_requests_cannot_reach_them() {
         assert_eq!(text.matches("[hidden]").count(), 3, "{text}");
     }
     let (image, public) = (world.image.clone(), world.image.without_security());
-    assert_eq!(
-        (image.configs.len(), public.configs.len()),
-        (3, 0),
-        "ACLs, users and their origins"
-    );
+    assert!(!image.acls().is_empty() && public.acls().is_empty() && image.configs.is_empty());
     assert_eq!(format!("{image:?}"), format!("{public:?}"));
     assert_eq!(codec::encode(&image), codec::encode(&public));
     assert_eq!(MetadataImage::from_snapshot(&image.to_snapshot()).as_ref(), Ok(&image));
     assert!(MetadataDelta::between(&before, &image).is_empty());
-
-    for (resource, rows) in &image.configs {
-        assert!(matches!(resource, ConfigResource::Topic(name) if check_topic_name(name).is_err()));
-        let operations = rows.keys().map(|key| (key.clone(), ConfigOperation::Delete)).collect();
-        let changes = vec![ConfigChange { resource: resource.clone(), operations }];
-        let reply = world.call(ControllerRequest::AlterConfigs { changes, validate_only: false });
-        assert!(format!("{reply:?}").contains("UnknownTopicOrPartition"), "{reply:?}");
-    }
-    assert_eq!(world.image.configs, image.configs);
 }

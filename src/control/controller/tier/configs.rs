@@ -71,7 +71,7 @@ fn check_cluster(image: &MetadataImage, topic: &str) -> Result<(), Refusal> {
         return invalid(format!("{ENABLE}: internal topics cannot be tiered"));
     }
     let live = || image.brokers.iter().filter(|(_, it)| !it.fenced);
-    let lacking = live().filter(|(_, it)| !it.registration.has_bucket());
+    let lacking = live().filter(|(_, it)| !it.registration.features.has_bucket);
     let lacking: Vec<NodeId> = lacking.map(|(id, _)| *id).collect();
     if !lacking.is_empty() || live().next().is_none() {
         let brokers = if lacking.is_empty() { "ID".to_owned() } else { text::nodes(&lacking) };

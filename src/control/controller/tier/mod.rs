@@ -187,8 +187,9 @@ pub(super) fn check_new_replicas(
     topic: &str,
     adding: &[NodeId],
 ) -> Result<(), Refusal> {
-    let lacks_bucket =
-        |node: &&NodeId| image.broker(**node).is_some_and(|it| !it.registration.has_bucket());
+    let lacks_bucket = |node: &&NodeId| {
+        image.broker(**node).is_some_and(|it| !it.registration.features.has_bucket)
+    };
     match adding.iter().find(lacks_bucket).filter(|_| image.is_tiered(topic)) {
         None => Ok(()),
         Some(node) => refuse(

@@ -10,7 +10,6 @@ use crate::metadata::config::StaticConfig;
 use crate::metadata::test_support::{apply, uuid};
 use crate::metadata::tier::{
     COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, Kind, LOCAL_MS, ObjectId, Part,
-    advertise_bucket,
 };
 use crate::types::ConfigResource;
 
@@ -22,9 +21,7 @@ fn world(with_bucket: i32) -> World {
     let mut world = World::new(0);
     for node_id in 1..=2 {
         let mut request = register_request(node_id, 0);
-        if node_id <= with_bucket {
-            advertise_bucket(&mut request.registration.features);
-        }
+        request.registration.features.has_bucket = node_id <= with_bucket;
         world.call(ControllerRequest::RegisterBroker(request)).unwrap();
         world.unfence(node_id).unwrap();
     }
@@ -237,7 +234,8 @@ fn a_static_default_that_ends_marks_the_topics_that_had_it() {
     let mut world = World::new(0);
     let mut request = register_request(1, 0);
     let settings = [("log.cleanup.policy".to_owned(), "compact".to_owned())];
-    StaticConfig::new(&settings.into()).advertise(&mut request.registration.features);
+    request.registration.features.static_defaults =
+        StaticConfig::new(&settings.into()).advertised();
     world.call(ControllerRequest::RegisterBroker(request)).unwrap();
     world.unfence(1).unwrap();
     world.create("t", 1, &[&[1]]);

@@ -47,18 +47,13 @@ impl MetadataImage {
         node_id: NodeId,
         of_node: impl Fn(&str) -> Option<String>,
     ) -> Vec<DescribedConfig> {
-        if resource.subscription_name().is_some() {
-            return self.describe_subscription(resource);
-        }
         let set = |resource: &ConfigResource, name: &str| {
             self.configs.get(resource).and_then(|configs| configs.get(name)).cloned()
         };
         let describe = |def: &'static ConfigDef| {
             let topic = match resource {
                 ConfigResource::Topic(topic) => Some(&**topic),
-                ConfigResource::Broker(_) | ConfigResource::Cluster | ConfigResource::Group(_) => {
-                    None
-                }
+                _ => None,
             };
             let is_of_group = matches!(resource, ConfigResource::Group(_));
             let mut synonyms = Vec::new();
@@ -122,6 +117,8 @@ impl MetadataImage {
             ConfigResource::Broker(_) | ConfigResource::Cluster => {
                 cluster_defs().map(describe).collect()
             }
+            ConfigResource::ClientMetrics(_) => return self.describe_subscription(resource),
+            ConfigResource::KeptThrottles => Vec::new(),
         };
         described.sort_by_key(|config| config.name);
         described

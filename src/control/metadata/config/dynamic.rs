@@ -218,7 +218,7 @@ mod tests {
     fn the_registration_of_an_old_release_does_not_block_a_change() {
         let mut image = image_with_brokers(1);
         let broker = std::sync::Arc::make_mut(image.brokers.get_mut(&NodeId(1)).unwrap());
-        broker.registration.features.clear();
+        broker.registration.features = Default::default();
         assert_eq!(image.validate_broker(&BROKER, "max.connections", "5"), Ok("5".to_owned()));
         assert_eq!(image.validate_broker(&BROKER, "log.retention.ms", "-5"), Ok("-1".to_owned()));
     }

@@ -42,7 +42,9 @@ impl Cache {
             | DiffItem::Remove(resource, _)
             | DiffItem::Update { new: (resource, _), .. }) = change;
             match resource {
-                ConfigResource::Topic(_) => {}
+                ConfigResource::Topic(_)
+                | ConfigResource::ClientMetrics(_)
+                | ConfigResource::KeptThrottles => {}
                 ConfigResource::Group(name) => drop(self.groups.remove(name)),
                 ConfigResource::Cluster | ConfigResource::Broker(_) => {
                     self.default = None;

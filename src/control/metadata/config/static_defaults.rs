@@ -1,23 +1,19 @@
 //! Topic defaults from the static configuration of nodes.
 //!
-//! A node lists them in the feature map of its registration, as `config:NAME=VALUE`.
+//! A node lists them in its registration.
 //! A broker opens its replicas only with an image that has its current registration, so the defaults apply
 //! from the first moment, and they end with that registration.
 //!
 //! Invariant: for the keys in [`ELECTION_KEYS`], leaders and the controller derive one value from the same image.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use super::defs::{ConfigDef, cluster_defs};
 use super::{StaticConfig, list_items, validate_cluster};
 use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
-use crate::types::gather::Gather;
 use crate::types::{ConfigResource, NodeId};
-
-const PREFIX: &str = "config:";
 
 pub const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
@@ -38,35 +34,27 @@ pub(super) const RETENTION_KEYS: [&str; 6] = [
 ];
 
 impl StaticConfig {
-    /// Publishes this node's static topic defaults, group settings and schema registry settings to the cluster, by
-    /// adding them to the feature map of its broker registration.
-    pub fn advertise(&self, features: &mut BTreeMap<String, (i16, i16)>) {
+    /// The static topic defaults, group settings and schema registry settings that this node states in its
+    /// registration.
+    pub fn advertised(&self) -> BTreeMap<String, String> {
         let names = cluster_defs().filter_map(|def| def.cluster_name);
         let defaults = names
             .filter_map(|name| Some((name, validate_cluster(name, self.explicit(name)?).ok()?)));
         let others = super::group_defs::broker_settings()
             .chain(super::schemas::ADVERTISED)
             .filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
-        for (name, value) in defaults.chain(others) {
-            features.insert(format!("{PREFIX}{name}={value}"), (0, 0));
-        }
+        defaults.chain(others).map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
 
 impl RegisterBrokerRecord {
-    fn static_defaults(&self) -> impl Iterator<Item = (&str, &str)> {
-        let entries = self.features.range::<str, _>((Bound::Included(PREFIX), Bound::Unbounded));
-        entries.map_while(|(entry, _)| entry.strip_prefix(PREFIX)?.split_once('='))
-    }
-
     /// The part of the broker's static configuration that it publishes in its registration.
     pub fn static_config(&self) -> StaticConfig {
-        let pairs = self.static_defaults().map(|(key, value)| (key.to_owned(), value.to_owned()));
-        StaticConfig::new(&pairs.gather())
+        StaticConfig::new(&self.features.static_defaults)
     }
 
     pub(super) fn static_default(&self, name: &str) -> Option<&str> {
-        self.static_defaults().find(|(key, _)| *key == name).map(|(_, value)| value)
+        self.features.static_defaults.get(name).map(String::as_str)
     }
 }
 
@@ -76,7 +64,7 @@ impl MetadataImage {
     }
 
     pub(crate) fn has_static_defaults(&self) -> bool {
-        self.brokers.values().any(|node| node.registration.static_defaults().next().is_some())
+        self.brokers.values().any(|node| !node.registration.features.static_defaults.is_empty())
     }
 
     /// The value of a broker setting from the static configuration, as it applies on node `node_id`. For election and

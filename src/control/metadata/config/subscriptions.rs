@@ -107,8 +107,11 @@ impl MetadataImage {
     /// The names and configs of all client metrics subscriptions. A subscription exists as long as it has at least one
     /// config.
     pub fn subscriptions(&self) -> impl Iterator<Item = (&str, &OrdMap<String, String>)> {
-        let from_first = self.configs.range(ConfigResource::subscription("")..);
-        from_first.map_while(|(resource, configs)| Some((resource.subscription_name()?, configs)))
+        let from_first = self.configs.range(ConfigResource::ClientMetrics("".into())..);
+        from_first.map_while(|(resource, configs)| match resource {
+            ConfigResource::ClientMetrics(name) => Some((&**name, configs)),
+            _ => None,
+        })
     }
 
     /// Describes the configs of a client metrics subscription. A value that is set is reported with the source

@@ -1,23 +1,20 @@
 //! Metadata tables whose rows are stored in versioned envelopes. New kinds of metadata belong here.
 //!
-//! A record that writes a row is a `Config` record of the topic `/table/NUMBER`, a name that no topic can have. Its key
-//! is the row's key and its value the row's envelope, both in Base64. The image keeps them like its other
-//! [tables](super::tables), so snapshots and clones carry them.
-//!
-//! Invariant: every row of an image was decoded once, by replay or when its snapshot was read.
+//! A [`RowChange`] writes or removes one whole row, so replay, snapshots and clones need no code for each kind.
 
 #[cfg(test)]
 mod envelope_test;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
 
 use super::change_notes::{OldValues, RetentionChanged};
 use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
 use super::demotion::Demotion;
-use super::format_history::check_row_level;
+use super::format::history::check_row_level;
 use super::incomplete::IncompleteReplicas;
 use super::link::{
     Link, LinkAdditions, LinkedAcl, LinkedRole, LinkedSetting, Mirror, MirrorTopic, RoleSync,
@@ -28,7 +25,7 @@ use super::protection::Protection;
 use super::roles::{Role, RoleMember};
 use super::security::CredentialOrigin;
 use super::sync_quorum::SyncQuorum;
-use super::tables::{self, Configs, Table};
+use super::tables::{self, Column, Decoded, Table, TableId};
 use super::tier::{
     BucketFault, BucketMark, DamagedObjects, LastBackup, OnceCompacted, Purge, Tier,
 };
@@ -36,8 +33,8 @@ use super::topic_limits::Limits;
 use super::topic_use::TopicUse;
 use super::wanted_factor::WantedFactor;
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
+use crate::codec;
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
-use crate::types::ConfigResource;
 
 /// The decoders of all metadata tables with versioned rows, one for each version of each row type.
 const TABLES: Registry<Handler> = Registry::new(&[
@@ -80,12 +77,10 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<testing::Note>(),
 ]);
 
-const PREFIX: &str = "/table/";
-
 /// The value type of a metadata table's rows. The number in its schema identifies the table.
-pub trait Row: Message {
+pub trait Row: Message + Column {
     /// The type of the metadata table's keys. It must be the same in all versions of the table's row type.
-    type Key: Serialize + DeserializeOwned;
+    type Key: Column;
 
     /// Describes a change of this row for `kontiki metadata log`, without secrets. `row` is `None` for a removal.
     /// Returns `None` for internal bookkeeping that is not shown.
@@ -93,110 +88,110 @@ pub trait Row: Message {
 }
 
 struct Handler {
-    check: fn(&str, Option<&Sealed>) -> Result<(), Error>,
-    describe: fn(&MetadataImage, &str, Option<&Sealed>) -> Option<String>,
+    decode: fn(&[u8], &Sealed) -> Result<Decoded, Error>,
+    describe: fn(&MetadataImage, &RowChange) -> Result<Option<String>, Error>,
 }
 
 const fn table<R: Row>() -> (Schema, Handler) {
     let handler = Handler {
-        check: |key, row| decode::<R>(key, row).map(drop),
-        describe: |image, key, row| match decode::<R>(key, row) {
-            Ok((key, row)) => R::describe(image, &key, row.as_ref()),
-            Err(error) => Some(error.to_string()),
+        decode: |key, row| Ok(Box::new((key_of::<R>(key)?, row.open::<R>()?))),
+        describe: |image, change| {
+            let row = change.row.as_ref().map(Sealed::open::<R>).transpose()?;
+            Ok(R::describe(image, &key_of::<R>(&change.key)?, row.as_ref()))
         },
     };
     (R::SCHEMA, handler)
 }
 
-fn decode<R: Row>(key: &str, row: Option<&Sealed>) -> Result<(R::Key, Option<R>), Error> {
-    let key = tables::try_decode(key).ok_or_else(|| malformed("invalid row key"))?;
-    Ok((key, row.map(Sealed::open).transpose()?))
+fn key_of<R: Row>(key: &[u8]) -> Result<R::Key, Error> {
+    Ok(tables::decode("row key", key)?)
 }
 
-fn resource_of(number: u16) -> ConfigResource {
-    ConfigResource::Topic(format!("{PREFIX}{number}").into())
+/// The schema and the handler of the version that `row` has. A removal counts as the table's first version.
+fn version_of(table: u16, row: Option<&Sealed>) -> Result<&'static (Schema, Handler), Error> {
+    match row {
+        None => TABLES.first_version(table),
+        Some(row) if row.number() == table => TABLES.handler_of(row),
+        Some(_) => Err(malformed("the row belongs to another table")),
+    }
 }
 
-fn number_of(resource: &ConfigResource) -> Option<u16> {
-    let ConfigResource::Topic(name) = resource else { return None };
-    name.strip_prefix(PREFIX)?.parse().ok()
+fn unreadable(table: u16) -> impl Fn(Error) -> String {
+    move |error| format!("cannot read metadata table {table}: {error}")
 }
 
-/// The entries of the metadata image's `configs` that are not real configs, but store tables of versioned metadata
-/// rows.
-pub(super) fn tables_in(configs: &Configs) -> impl Iterator<Item = &ConfigResource> {
-    let from = configs.range(ConfigResource::Topic(PREFIX.into())..);
-    from.map(|(resource, _)| resource).take_while(|it| number_of(it).is_some())
+/// Decodes a row as the newest version of its type, in an image at format level `level`. The error gives the reason.
+pub(super) fn decode_stored(
+    table: u16,
+    key: &[u8],
+    value: &[u8],
+    level: i16,
+) -> Result<Decoded, String> {
+    let row = Sealed::from_bytes(value).map_err(unreadable(table))?;
+    check_row_level(&version_of(table, Some(&row)).map_err(unreadable(table))?.0, level)?;
+    TABLES.newest_version(table).and_then(|it| (it.1.decode)(key, &row)).map_err(unreadable(table))
 }
 
 /// A metadata record that writes or removes one row of a metadata table, with its key and value still encoded.
-pub struct RowChange<'a> {
-    number: u16,
-    key: &'a str,
-    value: Option<&'a str>,
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowChange {
+    pub(super) table: u16,
+    #[serde(with = "codec::byte_string")]
+    pub(super) key: Vec<u8>,
+    /// `None` removes the row.
+    pub(super) row: Option<Sealed>,
+}
+
+impl fmt::Debug for RowChange {
+    /// Leaves out the row, which may hold secrets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RowChange").field("table", &self.table).finish_non_exhaustive()
+    }
 }
 
 impl MetadataRecord {
     pub fn put_row<R: Row>(key: &R::Key, row: &R) -> Self {
-        let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
-        Self::Config { resource, key, value: Some(Sealed::new(row).to_text()) }
+        Self::Row(RowChange::new(key, Some(row)))
     }
 
     pub fn remove_row<R: Row>(key: &R::Key) -> Self {
-        let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
-        Self::Config { resource, key, value: None }
+        Self::Row(RowChange::new::<R>(key, None))
     }
 
     /// The row that this record writes, if it belongs to the table of `R`.
     pub fn written_row<R: Row>(&self) -> Option<R> {
-        let change = self.row_change().filter(|it| it.number == R::SCHEMA.number)?;
-        Sealed::from_text(change.value?).and_then(|row| row.open()).ok()
-    }
-
-    pub fn row_change(&self) -> Option<RowChange<'_>> {
-        let Self::Config { resource, key, value } = self else { return None };
-        Some(RowChange { number: number_of(resource)?, key, value: value.as_deref() })
+        let Self::Row(change) = self else { return None };
+        change.written().map(|(_, row)| row)
     }
 }
 
-impl RowChange<'_> {
+impl RowChange {
+    pub(crate) fn new<R: Row>(key: &R::Key, row: Option<&R>) -> Self {
+        Self { table: R::SCHEMA.number, key: codec::encode(key), row: row.map(Sealed::new) }
+    }
+
+    /// The bytes that the row takes in its table; see [`Table::size`].
+    pub(crate) fn size(&self) -> usize {
+        self.key.len() + self.row.as_ref().map_or(0, Sealed::size)
+    }
+
     /// The format level that this change needs. An undecodable change counts as the newest level, so that replay
     /// refuses it with the decoding error.
     pub(super) fn format_level(&self) -> i16 {
-        self.look_up().map_or(FORMAT_LEVEL_MAX, |((schema, _), _)| schema.level)
+        version_of(self.table, self.row.as_ref()).map_or(FORMAT_LEVEL_MAX, |it| it.0.level)
     }
 
     /// Describes this change of a metadata table's row for `kontiki metadata log`; see [`Row::describe`].
     pub fn describe(&self, image: &MetadataImage) -> Option<String> {
-        match self.look_up() {
-            Ok(((_, handler), row)) => (handler.describe)(image, self.key, row.as_ref()),
-            Err(error) => Some(error.to_string()),
-        }
+        let described =
+            version_of(self.table, self.row.as_ref()).and_then(|it| (it.1.describe)(image, self));
+        described.unwrap_or_else(|error| Some(error.to_string()))
     }
 
     /// The key and the row, if this change writes a row of type `R`.
     pub(super) fn written<R: Row>(&self) -> Option<(R::Key, R)> {
-        let row =
-            Sealed::from_text(self.value.filter(|_| self.number == R::SCHEMA.number)?).ok()?;
-        Some((tables::try_decode(self.key)?, row.open().ok()?))
-    }
-
-    fn look_up(&self) -> Result<(&'static (Schema, Handler), Option<Sealed>), Error> {
-        let first_version = TABLES.first_version(self.number)?;
-        let Some(value) = self.value else { return Ok((first_version, None)) };
-        let row = Sealed::from_text(value)?;
-        if row.number() != self.number {
-            return Err(malformed("the row belongs to another table"));
-        }
-        Ok((TABLES.handler_of(&row)?, Some(row)))
-    }
-
-    /// Checks that the row change can be decoded and is allowed at format level `level`. The error gives the reason.
-    fn check(&self, level: i16) -> Result<(), String> {
-        let unreadable = |error| format!("cannot read metadata table {}: {error}", self.number);
-        let ((schema, handler), row) = self.look_up().map_err(unreadable)?;
-        check_row_level(schema, level)?;
-        (handler.check)(self.key, row.as_ref()).map_err(unreadable)
+        let row = self.row.as_ref().filter(|_| self.table == R::SCHEMA.number)?;
+        Some((key_of::<R>(&self.key).ok()?, row.open().ok()?))
     }
 }
 
@@ -204,30 +199,20 @@ impl MetadataImage {
     /// The metadata table with rows of type `R`. `R` must be the newest version of the row type, because rows of
     /// earlier versions are converted to it.
     pub fn rows<R: Row>(&self) -> Table<R::Key, R> {
-        Table::new(self.configs.get(&resource_of(R::SCHEMA.number)), |text| {
-            let row = Sealed::from_text(text).and_then(|row| row.open());
-            row.expect("rows are checked when they enter the image")
-        })
+        self.table(TableId::Rows(R::SCHEMA.number))
     }
 
-    pub(super) fn replay_row(&mut self, change: &RowChange<'_>) -> Result<(), String> {
-        change.check(self.format_level())?;
+    pub(super) fn replay_row(&mut self, change: &RowChange) -> Result<(), String> {
+        let RowChange { table, key, row } = change;
+        let (schema, _) = version_of(*table, row.as_ref()).map_err(unreadable(*table))?;
+        check_row_level(schema, self.format_level())?;
         if self.replay_rename(change)? {
             return Ok(());
         }
-        let value = change.value.map(str::to_owned);
-        self.set_encoded_row(&resource_of(change.number), change.key.to_owned(), value);
-        Ok(())
-    }
-
-    /// Validates the versioned metadata rows of an image that was loaded from a snapshot, with the same checks as when
-    /// the metadata log is replayed.
-    pub(super) fn check_rows(&self) -> Result<(), String> {
-        for (resource, rows) in &self.configs {
-            let Some(number) = number_of(resource) else { continue };
-            for (key, value) in rows {
-                RowChange { number, key, value: Some(value) }.check(self.format_level())?;
-            }
+        let id = TableId::Rows(*table);
+        match row {
+            Some(row) => self.put_encoded_row(id, key, &codec::encode(row))?,
+            None => self.remove_encoded_row(id, key),
         }
         Ok(())
     }

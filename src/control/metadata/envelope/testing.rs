@@ -7,10 +7,10 @@ use crate::metadata::{FORMAT_FEATURE, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::testing::schema;
 use crate::protocol::envelope::{Error, Message, Schema, Sealed};
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NoteV1(pub(crate) String);
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Note {
     pub text: String,
     pub author: Option<String>,

@@ -34,7 +34,7 @@ impl Mirrors {
         old: &MetadataImage,
         new: &MetadataImage,
     ) -> BTreeSet<TopicIdPartition> {
-        if old.configs.ptr_eq(&new.configs) {
+        if old.tables.is_same(&new.tables) && old.configs.ptr_eq(&new.configs) {
             return BTreeSet::new();
         }
         let changed_links = [

@@ -14,7 +14,11 @@ fn security_metadata_matches_its_golden_bytes() {
             image.replay_security(&sample.value);
         }
     }
-    assert_eq!(image.configs.len(), stored.len() + 1, "tokens also have a table of counts");
+    assert_eq!(
+        image.tables.encoded().count(),
+        stored.len() + 1,
+        "tokens also have a table of counts"
+    );
     Golden::new("security")
         .with_bytes("Snapshot", "one row in each table, at level 3", &image.to_snapshot())
         .with::<ResourceType>("ResourceType")

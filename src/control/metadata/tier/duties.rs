@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HAS_BUCKET, TAKES_BACKUPS};
-use crate::metadata::MetadataImage;
 use crate::metadata::envelope::Row;
+use crate::metadata::{Features, MetadataImage};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
 use crate::types::{ClusterId, NodeId};
@@ -54,12 +53,12 @@ impl Row for LastBackup {
 impl MetadataImage {
     /// The broker that removes the objects of deleted topics.
     pub fn purger(&self) -> Option<NodeId> {
-        self.fittest_with(HAS_BUCKET)
+        self.fittest_with(|it| it.has_bucket)
     }
 
     /// The broker that takes the scheduled backups.
     pub fn backup_broker(&self) -> Option<NodeId> {
-        self.fittest_with(TAKES_BACKUPS)
+        self.fittest_with(|it| it.takes_backups)
     }
 
     /// The brokers that cannot use the bucket, and so lead a tiered partition only if no other replica can. Empty if
@@ -68,10 +67,10 @@ impl MetadataImage {
         self.rows::<BucketFault>().keys().filter(|_| self.demotes()).gather()
     }
 
-    fn fittest_with(&self, feature: &str) -> Option<NodeId> {
+    fn fittest_with(&self, is_able: fn(&Features) -> bool) -> Option<NodeId> {
         let (faults, demoted) = (self.rows::<BucketFault>(), self.demotions());
         let live = self.brokers.iter().filter(|(_, it)| !it.fenced);
-        let able = live.filter(|(_, it)| it.registration.features.contains_key(feature));
+        let able = live.filter(|(_, it)| is_able(&it.registration.features));
         able.map(|(id, _)| *id)
             .min_by_key(|id| (faults.get(id).is_some(), demoted.contains_key(id)))
     }

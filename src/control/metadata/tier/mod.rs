@@ -9,8 +9,6 @@ mod damage;
 mod duties;
 mod settings;
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::compacted::OnceCompacted;
@@ -20,16 +18,11 @@ pub use self::settings::{
     COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS, Limit,
 };
 pub(crate) use self::settings::{COPY_LAG_BYTES, SEGMENT_BYTES_MAX, TopicTiering};
+use super::MetadataImage;
 use super::envelope::Row;
-use super::{MetadataImage, RegisterBrokerRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{ClusterId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicIdPartition, Uuid};
 
-/// The entry in a registration's feature map which says that the broker has a bucket. It is never finalised as a
-/// feature.
-const HAS_BUCKET: &str = "remote.storage";
-/// The entry in a registration's feature map which says that the broker has `remote.backup.interval.ms` set.
-const TAKES_BACKUPS: &str = "remote.backup";
 /// The leader epoch of every batch that a restored partition reads directly from a backup's objects. It equals a new
 /// partition's first epoch.
 pub const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
@@ -202,20 +195,6 @@ impl Row for BucketMark {
     }
 }
 
-pub fn advertise_bucket(features: &mut BTreeMap<String, (i16, i16)>) {
-    features.insert(HAS_BUCKET.to_owned(), (0, 0));
-}
-
-pub fn advertise_backups(features: &mut BTreeMap<String, (i16, i16)>) {
-    features.insert(TAKES_BACKUPS.to_owned(), (0, 0));
-}
-
-impl RegisterBrokerRecord {
-    pub fn has_bucket(&self) -> bool {
-        self.features.contains_key(HAS_BUCKET)
-    }
-}
-
 impl MetadataImage {
     pub fn is_tiered(&self, topic: &str) -> bool {
         self.topic_configs(topic).and_then(|it| it.get(ENABLE)).is_some_and(|it| it == "true")
@@ -226,7 +205,7 @@ impl MetadataImage {
 mod tests {
     use super::*;
     use crate::codec::testing::Golden;
-    use crate::metadata::MetadataRecord;
+    use crate::metadata::envelope::RowChange;
 
     #[test]
     fn the_rows_match_their_golden_bytes() {
@@ -262,10 +241,7 @@ mod tests {
                 index_crc: 0,
             };
             let row = Tier { root: Some(root), ..Tier::default() };
-            match MetadataRecord::put_row(&TopicIdPartition { topic_id, partition: 0 }, &row) {
-                MetadataRecord::Config { key, value: Some(value), .. } => key.len() + value.len(),
-                other => panic!("{other:?}"),
-            }
+            RowChange::new(&TopicIdPartition { topic_id, partition: 0 }, Some(&row)).size()
         };
         assert_eq!(size(1), size(1_000_000));
         assert!(size(1) < 300, "{}", size(1));

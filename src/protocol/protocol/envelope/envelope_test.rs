@@ -1,5 +1,8 @@
 //! Tests the envelope's byte layout and the rules of a registry.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+
 use super::testing::schema;
 use super::*;
 use crate::codec::testing::Golden;
@@ -10,15 +13,18 @@ const SCHEMA: Schema = Schema { version: 3, ..schema("Sample", 0x0102) };
 #[test]
 fn an_envelope_matches_its_golden_bytes() {
     let sealed = Sealed::under(SCHEMA, &7_u8);
-    let frame = Frame::new(FRAME_KIND, 9, &sealed);
+    let frame = Frame::new(Kind::Message, 9, &sealed);
+    let (carrier, bytes) = (Form::Level8.frame(frame.clone()), codec::encode(&sealed));
     Golden::new("envelope")
-        .with_bytes("Sealed", "number 258, version 3, body 7", &codec::encode(&sealed))
-        .with_bytes("Text", "the same as text", sealed.to_text().as_bytes())
-        .with_bytes("Frame", "the same in a frame with request id 9", &frame.encode_head())
+        .with_bytes("Sealed", "number 258, version 3, body 7", &bytes)
+        .with_bytes("Text", "the same as text", BASE64.encode(&bytes).as_bytes())
+        .with_bytes("Frame", "the same in a frame with request id 9", &carrier.encode_head())
+        .with_bytes("Frame/9", "the same in a frame of its own kind", &frame.encode_head())
         .check();
-    assert!(Sealed::is_in(&frame));
-    for read in [Sealed::from_frame(&frame), Sealed::from_text(&sealed.to_text())] {
-        assert_eq!(read.unwrap().open_under(SCHEMA), Ok(7_u8));
+    assert_eq!(sealed.size(), bytes.len());
+    for frame in [frame, carrier] {
+        assert!(Sealed::is_in(&frame));
+        assert_eq!(Sealed::from_frame(&frame).unwrap().open_under(SCHEMA), Ok(7_u8));
     }
 }
 
@@ -29,10 +35,12 @@ fn a_hello_and_damaged_envelopes_are_not_read() {
     assert!(!Sealed::is_in(&Frame::new(Kind::Hello, 0, &hello)));
 
     let sealed = Sealed::under(SCHEMA, &7_u8);
-    assert!(Sealed::from_frame(&Frame::with_payload(FRAME_KIND, 0, &sealed, "x".into())).is_err());
-    let text = sealed.to_text();
-    for damaged in ["", "?", &text[..16], &text[4..], &format!("{text}AAAA")] {
-        assert!(matches!(Sealed::from_text(damaged), Err(Error::Malformed(_))), "{damaged}");
+    assert!(
+        Sealed::from_frame(&Frame::with_payload(Kind::Message, 0, &sealed, "x".into())).is_err()
+    );
+    let bytes = codec::encode(&sealed);
+    for damaged in [&[], &bytes[..12], &bytes[3..], &[&bytes[..], &[0]].concat()] {
+        assert!(matches!(Sealed::from_bytes(damaged), Err(Error::Malformed(_))), "{damaged:?}");
     }
 }
 

@@ -1,28 +1,24 @@
-//! The private envelope: a numbered, versioned message that is carried inside a type that is already released.
+//! The envelope: a message with its own number and version.
 //!
-//! Older releases cannot read a new variant, so new metadata records, controller requests, calls and pushes are
-//! [`Message`]s. Each receiver has a [`Registry`] of the message kinds that it knows. See
-//! `docs/decisions/0027-private-envelope.md`.
+//! Metadata rows, controller requests, calls and pushes are [`Message`]s. Each receiver has a [`Registry`] of the message
+//! kinds that it knows. See `docs/decisions/0027-numbered-messages.md`.
 //!
 //! Invariant: an unknown kind or version is an error. It is never skipped or read with another layout.
 
+mod bridge_8;
 #[cfg(test)]
 mod envelope_test;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub use self::bridge_8::Form;
 use super::native::{Frame, Kind};
 use crate::codec;
 
 const MAGIC: [u8; 4] = *b"KTev";
+const HEADER_SIZE: usize = MAGIC.len() + 2 + 2 + 8;
 const WHAT: &str = "envelope";
-
-/// The frame kind that carries envelopes. `Hello` is reused because it has no meaning after the handshake; older
-/// releases answer such a call with `WireError::Unexpected`.
-pub const FRAME_KIND: Kind = Kind::Hello;
 
 /// The lowest format level that a message kind may have, because the releases up to level 5 cannot read envelopes. Test
 /// builds allow level 5, which the test-only kinds have.
@@ -74,6 +70,13 @@ pub struct Sealed {
     body: Vec<u8>,
 }
 
+impl std::fmt::Debug for Sealed {
+    /// Leaves out the body, which may hold secrets.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "kind {} in version {}", self.number, self.version)
+    }
+}
+
 impl Sealed {
     pub fn new<M: Message>(message: &M) -> Self {
         Self::under(M::SCHEMA, message)
@@ -109,19 +112,14 @@ impl Sealed {
         self.number
     }
 
-    /// Encodes the envelope in Base64, for fields that can hold only text.
-    pub fn to_text(&self) -> String {
-        BASE64.encode(codec::encode(self))
+    /// The bytes of the encoded envelope.
+    pub fn size(&self) -> usize {
+        HEADER_SIZE + self.body.len()
     }
 
-    pub fn from_text(text: &str) -> Result<Self, Error> {
-        Self::from_bytes(&BASE64.decode(text).map_err(|error| malformed(&error.to_string()))?)
-    }
-
-    /// Returns true if `frame` appears to hold an envelope. The body of a real hello frame begins with 0 or 1, never
-    /// with the envelope's magic bytes.
+    /// Returns true if `frame` appears to hold an envelope.
     pub fn is_in(frame: &Frame) -> bool {
-        frame.kind == FRAME_KIND && frame.body.starts_with(&MAGIC)
+        frame.kind == Kind::Message || bridge_8::is_carrier(frame)
     }
 
     pub fn from_frame(frame: &Frame) -> Result<Self, Error> {
@@ -179,6 +177,10 @@ impl<H> Registry<H> {
         let is_it = |it: &Schema| (it.number, it.version) == (sealed.number, sealed.version);
         let found = self.0.iter().find(|(schema, _)| is_it(schema));
         found.ok_or_else(|| sealed.unknown_version(first.0))
+    }
+
+    pub fn newest_version(&self, number: u16) -> Result<&'static (Schema, H), Error> {
+        self.0.iter().rfind(|(schema, _)| schema.number == number).ok_or(Error::UnknownKind(number))
     }
 
     pub fn first_version(&self, number: u16) -> Result<&'static (Schema, H), Error> {

@@ -33,6 +33,8 @@ kinds! {
     Error = 2,
     /// [`super::WhoAmI`], answered by [`super::WhoAmIReply`]. The liveness probe.
     WhoAmI = 3,
+    /// An [envelope](crate::protocol::envelope): a call of a client or a broker, or a message on a replica stream.
+    Message = 4,
 
     /// Raft RPCs, encoded by `quorum`.
     RaftAppend = 16,
@@ -54,6 +56,10 @@ kinds! {
     WriteMarkers = 35,
     /// Charges a client's `controller_mutation_rate`. Served by the active controller's node.
     ChargeMutations = 36,
+    /// An envelope for the active controller's health checks. Served by `quorum`.
+    Work = 37,
+    /// Asks the active controller about the quorum's members. Served by `quorum`.
+    Inquiry = 38,
     /// Loads or stores the state of a share-partition. Served by the group's coordinator.
     ShareState = 40,
     /// Appends the payload, one batch, to a dead-letter topic. Served by the partition's leader.

@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::*;
 use crate::codec::encode;
 use crate::codec::testing::Golden;
+use crate::controller::envelope::Request as _;
 use crate::controller::envelope::testing::PutNote;
-use crate::controller::envelope::{Request as _, carrier_of};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::envelope::testing::Note;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::testing::{Unfinalized, unreadable};
-use crate::protocol::envelope::{FRAME_KIND, Message, Sealed};
-use crate::protocol::native::{Frame, Purpose};
+use crate::protocol::envelope::{Message, Sealed};
+use crate::protocol::native::{Frame, Kind, Purpose};
 use crate::security::audit::{Audit, Destination, FileSettings};
 use crate::service::AclOperation::{Alter, Describe};
 use crate::service::envelope::testing::CountPartitions;
@@ -39,10 +39,10 @@ async fn submit(fixture: &Fixture, request: ControllerRequest) -> Decided {
 async fn a_call_needs_its_permission() {
     let fixture = start().await;
     fixture.grant(&[(Describe, CLUSTER)]);
-    let denied: Counted = fixture.native(FRAME_KIND, count(), &[]).await.unwrap();
+    let denied: Counted = fixture.native(Kind::Message, count(), &[]).await.unwrap();
     assert_eq!(denied.unwrap_err().code, ErrorCode::TopicAuthorizationFailed);
     fixture.grant(&[(Describe, TOPIC)]);
-    assert_eq!(fixture.native::<Counted>(FRAME_KIND, count(), &[]).await.unwrap(), Ok(Some(1)));
+    assert_eq!(fixture.native::<Counted>(Kind::Message, count(), &[]).await.unwrap(), Ok(Some(1)));
 }
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn a_controller_request_needs_its_permission() {
 async fn both_are_refused_before_their_level_is_finalised() {
     let fixture = start().await;
     let counted: Counted =
-        fixture.native(FRAME_KIND, Sealed::new(&Unfinalized), &[]).await.unwrap();
+        fixture.native(Kind::Message, Sealed::new(&Unfinalized), &[]).await.unwrap();
     let decided = submit(&fixture, Unfinalized.to_request()).await;
     for refusal in [counted.unwrap_err(), decided.unwrap_err()] {
         assert!(refusal.message.contains("needs format level 32767"), "{refusal}");
@@ -80,17 +80,17 @@ async fn the_connection_survives_unreadable_envelopes() {
         tokio::time::timeout(DEADLINE, reader.read_frame()).await.unwrap().unwrap().unwrap()
     };
     for (sealed, words) in unreadable(CountPartitions::SCHEMA) {
-        let reply = ask(Frame::new(FRAME_KIND, 1, &sealed)).await;
+        let reply = ask(Frame::new(Kind::Message, 1, &sealed)).await;
         let refusal = reply.body::<Counted>().unwrap().unwrap_err();
         assert!(refusal.message.contains(&words), "{refusal}");
     }
     for (sealed, words) in unreadable(PutNote::SCHEMA) {
-        let call = ControllerCall::new("", carrier_of(&sealed));
+        let call = ControllerCall::new("", ControllerRequest::Numbered(sealed.clone().into()));
         let reply = ask(Frame::new(Kind::Controller, 2, &call)).await;
         let refusal = reply.body::<Decided>().unwrap().unwrap_err();
         assert!(refusal.message.contains(&words), "{refusal}");
     }
-    let reply = ask(Frame::new(FRAME_KIND, 3, &count())).await;
+    let reply = ask(Frame::new(Kind::Message, 3, &count())).await;
     assert_eq!(reply.body::<Counted>().unwrap(), Ok(Some(1)));
 }
 

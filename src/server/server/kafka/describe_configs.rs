@@ -79,15 +79,11 @@ fn entries(call: &AdminCall, asked: &DescribeConfigsResource) -> Result<Vec<Conf
 pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refusal> {
     let refuse = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     match kind {
-        RESOURCE_TOPIC => Some(ConfigResource::Topic(name.into()))
-            .filter(|topic| !topic.is_reserved())
-            .ok_or_else(|| {
-                Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"))
-            }),
+        RESOURCE_TOPIC => Ok(ConfigResource::Topic(name.into())),
         RESOURCE_CLIENT_METRICS if name.is_empty() => {
             refuse("the name of a client metrics subscription must not be empty".to_owned())
         }
-        RESOURCE_CLIENT_METRICS => Ok(ConfigResource::subscription(name)),
+        RESOURCE_CLIENT_METRICS => Ok(ConfigResource::ClientMetrics(name.into())),
         RESOURCE_BROKER if name.is_empty() => Ok(ConfigResource::Cluster),
         RESOURCE_BROKER => match name.parse() {
             Ok(id) => Ok(ConfigResource::Broker(NodeId(id))),

@@ -48,9 +48,8 @@ pub(super) async fn handle(
 /// The name of `resource`, if it has the resource type `kind`.
 fn name(kind: i8, resource: &ConfigResource) -> Option<Text> {
     match (kind, resource) {
-        (RESOURCE_CLIENT_METRICS, _) => Some(resource.subscription_name()?.to_owned().into()),
-        _ if resource.is_reserved() => None,
         (RESOURCE_TOPIC, ConfigResource::Topic(name))
+        | (RESOURCE_CLIENT_METRICS, ConfigResource::ClientMetrics(name))
         | (RESOURCE_GROUP, ConfigResource::Group(name)) => Some(name.clone().into()),
         (RESOURCE_BROKER | RESOURCE_BROKER_LOGGER, ConfigResource::Broker(id)) => {
             Some(id.to_string().into())

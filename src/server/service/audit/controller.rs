@@ -30,7 +30,7 @@ impl Service {
         let of_node =
             |operation, id: &NodeId| vec![Change::new(operation, "Node", &id.to_string())];
         match request {
-            _ if let Some(opened) = request.enveloped() => vec![enveloped_change(opened)],
+            R::Numbered(request) => vec![enveloped_change(request.opened())],
             R::CreateTopics { topics, .. } => each(topics, topic_creation),
             R::DeleteTopics { topics } => each(topics, |topic| match topic {
                 TopicSelector::Name(name) => Change::new("DeleteTopic", "Topic", name),
@@ -183,7 +183,7 @@ pub(super) fn error<T>(result: &Result<T, Refusal>) -> Option<ErrorCode> {
     result.as_ref().err().map(|refusal| refusal.code)
 }
 
-fn enveloped_change(opened: Result<Opened, Refusal>) -> Change {
+fn enveloped_change(opened: Result<&Opened, Refusal>) -> Change {
     let Ok(Opened { schema, access, summary, .. }) = opened else {
         return Change::new("UnknownRequest", "Cluster", CLUSTER);
     };
@@ -221,13 +221,11 @@ fn config_change(change: &ConfigChange) -> Change {
         (key.clone(), value)
     });
     let (resource_type, name) = match &change.resource {
-        resource if let Some(name) = resource.subscription_name() => {
-            ("ClientMetrics", name.to_owned())
-        }
+        ConfigResource::ClientMetrics(name) => ("ClientMetrics", name.to_string()),
         ConfigResource::Topic(name) => ("Topic", name.to_string()),
         ConfigResource::Group(name) => ("Group", name.to_string()),
         ConfigResource::Broker(id) => ("Node", id.to_string()),
-        ConfigResource::Cluster => ("Cluster", CLUSTER.to_owned()),
+        ConfigResource::Cluster | ConfigResource::KeptThrottles => ("Cluster", CLUSTER.to_owned()),
     };
     let configs: Map<_, _> = described.collect();
     Change::new("AlterConfigs", resource_type, &name).with(json!({ "configs": configs }))

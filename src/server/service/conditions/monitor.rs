@@ -21,8 +21,8 @@ use crate::controller::judge::Finding;
 use crate::net::tls::{Expiry, Tls};
 use crate::net::{BoxFuture, Peers, Reply};
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
-use crate::protocol::native::Frame;
+use crate::protocol::envelope::{Message, Schema, Sealed};
+use crate::protocol::native::{Frame, Kind};
 use crate::quorum::{Absence, Quorum};
 use crate::schema::Registry;
 use crate::security::sasl;
@@ -201,8 +201,13 @@ impl Monitor {
 
     async fn ask(&self, node: NodeId, address: &HostPort) -> Vec<Observation> {
         let call = Sealed::new(&ObserveNode);
-        let asked =
-            self.peers.call::<_, Answer>(address, FRAME_KIND, &call, Bytes::new(), ANSWER_TIMEOUT);
+        let asked = self.peers.call::<_, Answer>(
+            address,
+            Kind::Message,
+            &call,
+            Bytes::new(),
+            ANSWER_TIMEOUT,
+        );
         let cause = match asked.await {
             Ok((Ok((sender, found)), _)) if sender == node => return found,
             Ok((Ok((sender, _)), _)) => format!("node {sender} answers at its address"),

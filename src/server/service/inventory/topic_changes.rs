@@ -118,7 +118,7 @@ impl Service {
         spared?;
         let image = self.node.image();
         match image.topic(name) {
-            Some(_) => crate::controller::protection::check_deletion(&image, name),
+            Some(topic) => crate::controller::deleted::check_deletion(&image, topic),
             None => self.find_topic(context, name).map(drop),
         }
     }

@@ -35,7 +35,7 @@ pub fn topic_key(resource: &ConfigResource, key: &str) -> Option<&'static str> {
     let def = match resource {
         ConfigResource::Topic(_) => topic_def(key),
         ConfigResource::Broker(_) | ConfigResource::Cluster => topic_def(cluster_def(key)?.name),
-        ConfigResource::Group(_) => None,
+        _ => None,
     };
     def.map(|it| it.name)
 }

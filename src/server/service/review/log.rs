@@ -155,6 +155,7 @@ fn about(resource: &ConfigResource, mut review: Review) -> Review {
             ConfigResource::Group(name) => format!("group {name}: {}", it.text),
             ConfigResource::Broker(id) => format!("broker {id}: {}", it.text),
             ConfigResource::Cluster => format!("all brokers: {}", it.text),
+            ConfigResource::ClientMetrics(_) | ConfigResource::KeptThrottles => continue,
         };
     }
     review

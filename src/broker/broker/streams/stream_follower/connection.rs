@@ -20,6 +20,7 @@ use crate::broker::streams::number::StreamNumber;
 use crate::broker::streams::outbox::Outbox;
 use crate::broker::streams::ping::Ping;
 use crate::net::{FrameReader, FrameWriter, Peers};
+use crate::protocol::envelope::Form;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     AckedPartition, Frame, Kind, Purpose, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
@@ -175,7 +176,7 @@ impl Stream {
             match connected {
                 Ok((reader, writer)) => {
                     backoff.reset();
-                    self.serve(generation, reader, writer).await;
+                    self.serve(generation, reader, writer, peers.form()).await;
                 }
                 Err(reason) => {
                     self.watchdog.lock().on_error(&reason);
@@ -206,14 +207,14 @@ impl Stream {
         Ok((reader, writer))
     }
 
-    async fn serve(&self, generation: u64, reader: FrameReader, writer: FrameWriter) {
+    async fn serve(&self, generation: u64, reader: FrameReader, writer: FrameWriter, form: Form) {
         let StreamNumber { index, is_catch_up } = self.number;
         info!(leader = %self.leader, index, is_catch_up, "replica stream connected");
         self.watchdog.lock().on_connected();
         self.start_over();
         let ended = tokio::select! {
             biased;
-            ended = self.exchange(reader, writer) => ended,
+            ended = self.exchange(reader, writer, form) => ended,
             () = self.superseded(generation) => Err(io::Error::other("the stream was superseded")),
         };
         self.start_over();
@@ -243,10 +244,10 @@ impl Stream {
 
     /// Applies pushes and acknowledges them, in one loop that needs no wake-up in between. Nothing is read during a
     /// write, which cannot deadlock because the leader always reads.
-    async fn exchange(&self, mut reader: FrameReader, mut writer: FrameWriter) -> io::Result<()> {
+    async fn exchange(&self, mut reader: FrameReader, mut writer: FrameWriter, form: Form) -> io::Result<()> {
         let (mut ack, mut buffered_size) = (ReplicaAck::default(), 0);
         if let Some(frame) = self.number.to_frame() {
-            writer.write_frame(&frame).await?;
+            writer.write_frame(&form.frame(frame)).await?;
         }
         loop {
             let next_retry = self.state.lock().take_due_retries(Instant::now());
@@ -268,7 +269,7 @@ impl Stream {
             }
             let ping = self.watchdog.lock().take_ping();
             if let Some(ping) = ping {
-                writer.write_frame(&ping.to_frame()).await?;
+                writer.write_frame(&form.frame(ping.to_frame())).await?;
             }
             let retry = async {
                 match next_retry {

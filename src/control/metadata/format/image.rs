@@ -1,4 +1,4 @@
-//! The layout of an image in snapshots and in the replay digest, at format levels 1 to 8.
+//! The layout of an image in snapshots and in the replay digest.
 //!
 //! These types never change. Adding a field to `MetadataImage` breaks the build here, until a new format level has a
 //! layout that stores the field and this layout supplies its default. Maps are lists of pairs in key order.
@@ -10,9 +10,10 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::shared_states::SharedStates;
-use super::{
-    Absence, BrokerImage, LeaderRecovery, MetadataImage, OfflineImage, PartitionImage,
+use crate::metadata::shared_states::SharedStates;
+use crate::metadata::tables::{TableId, Tables};
+use crate::metadata::{
+    Absence, BrokerImage, Features, LeaderRecovery, MetadataImage, OfflineImage, PartitionImage,
     RegisterBrokerRecord, TopicImage,
 };
 use crate::types::{
@@ -20,8 +21,41 @@ use crate::types::{
     Uuid,
 };
 
+/// The body of a snapshot from format level 9 on.
 #[derive(Serialize, Deserialize)]
-pub(super) struct ImageV1 {
+pub(in crate::metadata) struct SnapshotV9 {
+    image: ImageV1,
+    tables: Vec<(TableId, Vec<RowV9>)>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct RowV9 {
+    #[serde(with = "crate::codec::byte_string")]
+    key: Vec<u8>,
+    #[serde(with = "crate::codec::byte_string")]
+    value: Vec<u8>,
+}
+
+impl SnapshotV9 {
+    pub(in crate::metadata) fn freeze(image: &MetadataImage) -> Self {
+        let row = |(key, value): (&[u8], &[u8])| RowV9 { key: key.to_vec(), value: value.to_vec() };
+        let tables = image.tables.encoded().map(|(id, rows)| (id, rows.map(row).collect()));
+        Self { image: ImageV1::freeze(image), tables: tables.collect() }
+    }
+
+    /// Fails, with the reason, for a row that replay would refuse.
+    pub(in crate::metadata) fn thaw(self) -> Result<MetadataImage, String> {
+        let mut image = self.image.thaw();
+        for (id, rows) in self.tables {
+            rows.into_iter().try_for_each(|row| image.put_encoded_row(id, &row.key, &row.value))?;
+        }
+        Ok(image)
+    }
+}
+
+/// An image without its tables.
+#[derive(Serialize, Deserialize)]
+pub(in crate::metadata) struct ImageV1 {
     index: u64,
     batch_index: u64,
     batch_count: u64,
@@ -41,14 +75,14 @@ pub(super) struct ImageV1 {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct BrokerV1 {
+pub(in crate::metadata) struct BrokerV1 {
     node_id: NodeId,
     incarnation: Uuid,
     raft_node_id: u64,
     directory_ids: Vec<Uuid>,
     endpoints: Endpoints,
     rack: Option<String>,
-    features: BTreeMap<String, (i16, i16)>,
+    features: Features,
     broker_epoch: BrokerEpoch,
     fenced: bool,
     in_controlled_shutdown: bool,
@@ -121,7 +155,7 @@ fn to_map<K: Ord + Clone, V: Clone, W>(
 }
 
 impl ImageV1 {
-    pub(super) fn freeze(image: &MetadataImage) -> Self {
+    pub(in crate::metadata) fn freeze(image: &MetadataImage) -> Self {
         Self {
             index: image.index,
             batch_index: image.batch_index,
@@ -149,7 +183,7 @@ impl ImageV1 {
         }
     }
 
-    pub(super) fn thaw(self) -> MetadataImage {
+    pub(in crate::metadata) fn thaw(self) -> MetadataImage {
         let mut states = SharedStates::default();
         MetadataImage {
             index: self.index,
@@ -163,6 +197,7 @@ impl ImageV1 {
             }),
             topic_ids: self.topic_ids.into_iter().collect(),
             configs: to_map(self.configs, |configs| configs.into_iter().collect()),
+            tables: Tables::default(),
             features: self.features.into_iter().collect(),
             next_producer_id: self.next_producer_id,
             sequences: self.sequences.into_iter().collect(),
@@ -181,7 +216,7 @@ impl ImageV1 {
 }
 
 impl BrokerV1 {
-    pub(super) fn freeze(broker: &BrokerImage) -> Self {
+    pub(in crate::metadata) fn freeze(broker: &BrokerImage) -> Self {
         Self {
             node_id: broker.registration.node_id,
             incarnation: broker.registration.incarnation,
