@@ -238,9 +238,10 @@ impl Node {
     }
 
     pub(crate) async fn allocated(&self) -> i64 {
+        let before = self.status();
         match self.allocate(PATIENCE).await {
             Ok(Ok(ControllerReply::AllocateProducerIds { first, .. })) => first,
-            other => panic!("no producer ids: {other:?}"),
+            other => panic!("no producer ids: {other:?}, between {before:?} and {:?}", self.status()),
         }
     }
 }

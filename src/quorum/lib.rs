@@ -179,8 +179,6 @@ impl Quorum {
                 peers.scale_timeouts(config.timing.election_min);
             }
             let stores = Stores::open(config.directory.path()).await?;
-            let level = store::directory::required_format_level(config.directory.path());
-            identity.raise_format_level(level.cast_signed());
             let cluster_id = config.directory.cluster_id();
             if let Some(cluster_id) = cluster_id {
                 identity.set_cluster_id(cluster_id);

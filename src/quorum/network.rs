@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -112,6 +113,8 @@ pub(super) struct Network {
     /// How long the last call with a chunk of a snapshot took. A retry waits at least twice as long, and so
     /// adapts to a slow link or disk.
     last_chunk_took: Duration,
+    /// The member has failed to decode a message, so it may run the previous release.
+    needs_carriers: AtomicBool,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -123,6 +126,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
             to: target,
             first_address: node.peer.clone(),
             last_chunk_took: Duration::ZERO,
+            needs_carriers: AtomicBool::new(false),
         }
     }
 }
@@ -160,7 +164,11 @@ impl Network {
         let body = Addressed { to: self.to, message };
         let address = self.address();
         let called = self.factory.transport.call(&address, kind, &body, payload, within);
-        called.await.map_err(|error| match error {
+        let answer = called.await;
+        if matches!(answer, Err(net::Error::Remote(WireError::Malformed(_)))) {
+            self.needs_carriers.store(true, Ordering::Relaxed);
+        }
+        answer.map_err(|error| match error {
             // openraft backs off from nodes that are not there, and tries others again at once.
             net::Error::Lost(_) | net::Error::Timeout(_) => {
                 RPCError::Network(NetworkError::new(&error))
@@ -181,9 +189,12 @@ impl RaftNetworkV2<TypeConfig> for Network {
 
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
+        mut request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        if *self.needs_carriers.get_mut() {
+            request.entries.iter_mut().for_each(super::bridge_8::write_entry);
+        }
         let within = match request.entries.is_empty() {
             true => REPLY_PATIENCE * option.hard_ttl(),
             false => APPEND_TIMEOUT,

@@ -129,6 +129,9 @@ pub fn reset(path: &Path, dry_run: bool) -> Result<Option<PathBuf>, Error> {
         return Ok(None);
     }
     Marker::Copy.clear(path).map_err(io_error)?;
+    if Marker::Diverged.is_set(path) {
+        Marker::Rewound.set(path).map_err(io_error)?;
+    }
     let aside = set_aside::move_aside(path, &parts).map_err(io_error)?;
     Marker::Diverged.clear(path).map_err(io_error)?;
     Ok(Some(aside))

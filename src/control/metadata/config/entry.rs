@@ -62,7 +62,7 @@ impl MetadataImage {
         let of_node = |name: &str| statics.explicit(name).map(str::to_owned);
         let described = self.describe_configs(resource, node_id, of_node).into_iter();
         let mut entries: Vec<_> = described.map(|it| ConfigEntry::new(it, statics)).collect();
-        if matches!(resource, ConfigResource::Topic(_) | ConfigResource::Group(_)) {
+        if !matches!(resource, ConfigResource::Broker(_) | ConfigResource::Cluster) {
             return entries;
         }
         let dynamic = [resource, &ConfigResource::Cluster].map(|it| self.configs.get(it));

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-pub use self::sampler::samples;
+pub use self::sampler::{Sample, samples};
 
 /// The directories under `tests/golden`, one for each version of the on-disk and protocol formats, oldest first.
 pub(crate) const LEVELS: [&str; 9] = [

@@ -1,7 +1,9 @@
 //! The permissions of native requests, including every request to the controller.
 
 use super::*;
-use crate::codec::testing::samples;
+use crate::codec::testing::{Sample, samples};
+use crate::controller::envelope::Request as _;
+use crate::controller::envelope::testing::PutNote;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::Explanation;
 use crate::protocol::ErrorCode;
@@ -10,6 +12,17 @@ use crate::service::AclOperation::*;
 use crate::types::{ConfigResource, LeaderEpoch, TopicIdPartition};
 
 type Decided = Result<ControllerReply, Refusal>;
+
+/// A call of every kind. The generated envelope of a numbered request is unreadable, so a real one takes its place.
+fn calls() -> Vec<Sample<ControllerCall>> {
+    let mut calls = samples::<ControllerCall>("call");
+    for call in &mut calls {
+        if let ControllerRequest::Numbered(_) = call.value.request {
+            call.value.request = PutNote::new(1, "a").to_request();
+        }
+    }
+    calls
+}
 
 #[tokio::test]
 async fn every_frame_kind_needs_its_permissions_or_is_not_served() {
@@ -73,7 +86,7 @@ async fn controller_requests_are_denied_unless_an_acl_allows_them() {
     fixture.site().set_acls(acls.concat()).await;
     for user in [site::ANONYMOUS, "denied0", "allowed"] {
         fixture.log_in(user);
-        for sample in samples::<ControllerCall>("call") {
+        for sample in calls() {
             // The principal that a client claims counts for nothing.
             let call = ControllerCall::new("User:admin", sample.value.request);
             let reply: Decided = fixture.native(Kind::Controller, call, &[]).await.unwrap();
@@ -191,7 +204,7 @@ fn produce(topics: &[TopicId], batch: &[u8]) -> ProduceRequest {
 async fn no_controller_request_passes_without_a_permission() {
     let fixture = Fixture::start().await;
     fixture.grant(&[]);
-    for sample in samples::<ControllerCall>("call") {
+    for sample in calls() {
         let reply: Decided = fixture.native(Kind::Controller, sample.value, &[]).await.unwrap();
         let reply = format!("{reply:?}");
         let refusals = ["AuthorizationFailed", "only nodes", "UnknownTopicId", "RequestNotAllowed"];

@@ -1,5 +1,7 @@
 //! Reads the batches and snapshots of format levels 1 to 8.
 
+use std::borrow::Cow;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 
@@ -59,7 +61,10 @@ pub(in crate::metadata) fn snapshot(version: u16, body: &[u8]) -> Result<Metadat
         3 => 1,
         _ => 0,
     };
-    let body = [body, &codec::encode::<[u8]>(&[]).repeat(missing_lists)].concat();
+    let mut body = Cow::Borrowed(body);
+    for _ in 0..missing_lists {
+        body.to_mut().extend(codec::encode::<[u8]>(&[]));
+    }
     let stored = codec::decode("image", &body, body.len() as u64).map_err(|it| it.to_string())?;
     let mut image = ImageV1::thaw(stored);
     for (stored, entries) in std::mem::take(&mut image.configs) {

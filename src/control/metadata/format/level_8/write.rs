@@ -30,7 +30,8 @@ fn table(id: TableId) -> ConfigResource {
     })
 }
 
-pub(in crate::metadata::format) fn batch(batch: &MetadataBatch) -> Cow<'_, MetadataBatch> {
+/// The batch with carriers in place of its newer records. Every reader turns them back, whatever the batch's version.
+pub fn batch(batch: &MetadataBatch) -> Cow<'_, MetadataBatch> {
     let mut stored = Cow::Borrowed(batch);
     for (position, record) in batch.records.iter().enumerate() {
         let (resource, key, value) = match record {
