@@ -238,10 +238,9 @@ impl Node {
     }
 
     pub(crate) async fn allocated(&self) -> i64 {
-        let before = self.status();
         match self.allocate(PATIENCE).await {
             Ok(Ok(ControllerReply::AllocateProducerIds { first, .. })) => first,
-            other => panic!("no producer ids: {other:?}, between {before:?} and {:?}", self.status()),
+            other => panic!("no producer ids: {other:?}"),
         }
     }
 }

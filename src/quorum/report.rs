@@ -126,7 +126,7 @@ impl Inner {
         let replied: Result<Answered, _> = tokio::select! {
             biased; // An answer that has arrived counts.
             replied = asked => replied,
-            () = self.leader_changed(id) => return Err(Unanswered::Unknown),
+            () = self.leader_changed(std::slice::from_ref(&id)) => return Err(Unanswered::Unknown),
         };
         match replied {
             Ok((Err(refusal), _)) if refusal.code == ErrorCode::NotController => {

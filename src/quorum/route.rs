@@ -125,7 +125,7 @@ impl Inner {
                 let attempt = match leader.filter(|_| self.may_ask_controller()) {
                     Some((id, _)) if id == self.me => self.ask_here(call.clone(), left).await,
                     Some((id, member)) => {
-                        self.ask_there(known_id.unwrap_or(id), &member.peer, &call, left).await
+                        self.ask_there([id, known_id.unwrap_or(id)], &member.peer, &call, left).await
                     }
                     None => Attempt::NotApplied,
                 };
@@ -157,9 +157,10 @@ impl Inner {
         }
     }
 
+    /// `leaders` are the node that is asked, and the leader that this node knows of, which may be an earlier one.
     async fn ask_there(
         &self,
-        leader: RaftNodeId,
+        leaders: [RaftNodeId; 2],
         address: &HostPort,
         call: &ControllerCall,
         within: Duration,
@@ -169,7 +170,7 @@ impl Inner {
             biased; // An answer that is there counts.
             replied = asked => replied,
             // Nobody will hear of a leader that froze. The caller may ask the next one, knowing what it risks.
-            () = self.leader_changed(leader) => return Attempt::Unknown,
+            () = self.leader_changed(&leaders) => return Attempt::Unknown,
         };
         match replied {
             Ok(Err(refusal)) if refusal.code == ErrorCode::NotController => Attempt::NotApplied,
@@ -198,11 +199,12 @@ impl Inner {
         Ok(bridge_8::read_reply(&call.request, reply))
     }
 
-    pub(super) async fn leader_changed(&self, from: RaftNodeId) {
+    /// Completes when a node leads that is not among `from`.
+    pub(super) async fn leader_changed(&self, from: &[RaftNodeId]) {
         let mut server = self.raft.server_metrics();
         loop {
             let leader = server.borrow_watched().current_leader;
-            if leader.is_some_and(|leader| leader != from) || server.changed().await.is_err() {
+            if leader.is_some_and(|leader| !from.contains(&leader)) || server.changed().await.is_err() {
                 return;
             }
         }
