@@ -161,6 +161,12 @@ async fn nodes_serve_and_every_remedy_frees_space(mkfs: &[&str], takes_blocks: b
     disks.cluster.in_sync().await;
 
     let greedy = Greedy::start(&disks, &[1, 2, 3], takes_blocks);
+    let assert_warning = || {
+        let health = disks.cluster.get(1, "/v1/health").expect("answered").body;
+        assert_eq!(health.contains("metadata-disk-full"), takes_blocks, "{health}");
+    };
+    // Also while no change of the metadata has met the full disk.
+    assert_warning();
     command(&disks.cluster, "topic create made-while-full --partitions 200", 0);
     for (remedy, topic, records_left) in [
         ("topic trim emptied --to end", "emptied", 0),
@@ -172,8 +178,7 @@ async fn nodes_serve_and_every_remedy_frees_space(mkfs: &[&str], takes_blocks: b
         await_records_left(&disks, topic, records_left).await;
     }
     assert_contents(&disks.cluster).await;
-    let health = disks.cluster.get(1, "/v1/health").expect("answered").body;
-    assert_eq!(health.contains("metadata-disk-full"), takes_blocks, "{health}");
+    assert_warning();
     assert!(disks.all_run());
 
     drop(greedy);

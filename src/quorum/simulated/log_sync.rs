@@ -32,7 +32,7 @@ impl LogSync {
     }
 
     /// The simulated disk is never full.
-    pub(crate) fn is_overflowing(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         false
     }
 

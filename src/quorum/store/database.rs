@@ -17,6 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(super) use self::room::is_full;
 pub(super) use self::staged::{Batch, Db, Tree};
 
 use crate::types::time;

@@ -178,8 +178,8 @@ impl LogStore {
         self.shared.sync.stall()
     }
 
-    pub(crate) fn is_overflowing(&self) -> bool {
-        self.shared.sync.is_overflowing()
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.shared.sync.is_disk_full()
     }
 
     pub(crate) fn stop_waiting(&self) {

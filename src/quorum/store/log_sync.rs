@@ -19,7 +19,7 @@ use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::database::Db;
+use super::database::{Db, is_full};
 use crate::raft::TypeConfig;
 use crate::types::log::warn;
 use crate::types::metrics::METADATA_SYNCS;
@@ -48,28 +48,30 @@ pub(crate) struct LogSync {
     waiters: Option<SyncSender<Waiter>>,
     thread: Option<JoinHandle<()>>,
     database: Db,
+    file: Arc<File>,
     busy_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl LogSync {
     pub(crate) fn start(database: Db, directory: &Path) -> io::Result<Self> {
         // Its own descriptor of sled's file: fdatasync works on the file, whoever wrote it.
-        let file = File::options().write(true).open(directory.join("db"))?;
+        let file = Arc::new(File::options().write(true).open(directory.join("db"))?);
         let (path, busy_since) = (directory.to_owned(), Arc::default());
         let mut latency = Latency { path, last: Duration::ZERO, warned: None, busy_since };
         let busy_since = latency.busy_since.clone();
         // What sled wrote while it was opened, before anything is written after it.
         sync(&database, &file, &mut latency)?;
         let (sender, receiver) = sync_channel(WAITERS_MAX);
-        let shared = database.clone();
+        let (shared, synced) = (database.clone(), file.clone());
         let thread = thread::Builder::new()
             .name("kontiki-quorum-sync".to_owned())
-            .spawn(move || run(&shared, &file, &receiver, latency))?;
-        Ok(Self { waiters: Some(sender), thread: Some(thread), database, busy_since })
+            .spawn(move || run(&shared, &synced, &receiver, latency))?;
+        Ok(Self { waiters: Some(sender), thread: Some(thread), database, file, busy_since })
     }
 
-    pub(crate) fn is_overflowing(&self) -> bool {
-        self.database.is_overflowing()
+    /// Whether writes are in the overflow file, or the next one would go there.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.database.is_overflowing() || is_full(&self.file)
     }
 
     /// Before a shutdown: a sync that waits for free space fails instead.

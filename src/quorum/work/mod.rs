@@ -142,7 +142,7 @@ impl Quorum {
 
     /// Returns true if this node's metadata disk is full, so that the metadata log is written to its preallocated space.
     pub fn is_disk_full(&self) -> bool {
-        self.inner.store.is_overflowing()
+        self.inner.store.is_disk_full()
     }
 
     /// The partial failures that this node has detected in the cluster. Empty unless this node is the active

@@ -14,6 +14,8 @@ use super::segments::SEGMENT_SIZE;
 
 /// The bytes preallocated beyond what the next write needs, so that most writes allocate nothing.
 const HEADROOM: u64 = 2 << 20;
+/// The bytes that even the smallest write needs.
+const NEEDED_MIN: u64 = 2 * SEGMENT_SIZE;
 /// An estimate of what sled writes for each key besides its value, when it rewrites tree nodes.
 const KEY_COST: u64 = 1 << 10;
 
@@ -26,13 +28,22 @@ pub(super) enum Need {
     Allocation,
 }
 
+/// A file system that reports no size is taken to have room.
+fn free_space(data: &File) -> u64 {
+    let disk = rustix::fs::fstatvfs(data).ok().filter(|disk| disk.f_blocks > 0);
+    disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// Whether the disk of sled's file `data` has too little free space for any write.
+pub(crate) fn is_full(data: &File) -> bool {
+    free_space(data) < NEEDED_MIN
+}
+
 /// Returns true if sled's file `data` has room for a write of `keys` keys and `size` bytes.
 /// Preallocates blocks if needed.
 pub(super) fn has_room(data: &File, keys: usize, size: usize, need: Need) -> io::Result<bool> {
-    let needed = 2 * SEGMENT_SIZE + 2 * size as u64 + KEY_COST * keys as u64;
-    // A file system that reports no size is taken to have room.
-    let disk = rustix::fs::fstatvfs(data).ok().filter(|disk| disk.f_blocks > 0);
-    let free = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+    let needed = NEEDED_MIN + 2 * size as u64 + KEY_COST * keys as u64;
+    let free = free_space(data);
     let file = data.metadata()?;
     let allocated = (file.blocks() * 512).saturating_sub(file.len());
     if allocated >= needed {
