@@ -453,11 +453,15 @@ fn busy_disk() -> Disk {
     disk_with(CompactionConfig::default())
 }
 
+/// For a test that waits until all is clean. With the default ratio, what an early pass leaves may be too little for another.
+fn always_compacted(segment_bytes: u32) -> TopicConfig {
+    TopicConfig { min_cleanable_dirty_ppm: 0, ..compacted(segment_bytes) }
+}
+
 #[test]
 fn the_thread_compacts_what_is_dirty_and_sleeps_then() {
     let disk = busy_disk();
-    // A pass can come before the last complete segment is on disk, and that one alone is below the default ratio.
-    let log = disk.create("t", &TopicConfig { min_cleanable_dirty_ppm: 0, ..compacted(400) });
+    let log = disk.create("t", &always_compacted(400));
     for n in 0..60 {
         put(&log, n, &format!("k{}", n % 4), Some(&n.to_string()));
     }
@@ -493,7 +497,7 @@ fn a_damaged_log_is_left_alone_and_others_are_not() {
     // The cleaner polls a high watermark that is behind only every 15 seconds; a new config wakes it.
     let settle = |log: &Arc<PartitionLog>| {
         settle(log);
-        log.update_config(Arc::new(compacted(400)));
+        log.update_config(Arc::new(always_compacted(400)));
     };
     settle(&bad);
     wait_until("it is known", || disk.dirs().watch_compaction()().uncleanable_logs == 1);
@@ -505,7 +509,7 @@ fn a_damaged_log_is_left_alone_and_others_are_not() {
     // When its configs change, somebody may have done something about it.
     bytes[70] ^= 1;
     std::fs::write(&path, &bytes).unwrap();
-    bad.update_config(Arc::new(compacted(400)));
+    bad.update_config(Arc::new(always_compacted(400)));
     wait_until("it was looked at again", || bad.view().clean_end == active);
 }
 
@@ -571,7 +575,7 @@ fn the_policy_may_change_while_it_is_compacted_and_read() {
         wait_until("something was compacted", || log.view().clean_end > 0);
         done.store(true, Ordering::Relaxed);
     });
-    log.update_config(Arc::new(compacted(2_000)));
+    log.update_config(Arc::new(always_compacted(2_000)));
     settle(&log);
     let active = log.view().segments.last().unwrap().base_offset;
     wait_until("all of it is compacted", || log.view().clean_end == active);
