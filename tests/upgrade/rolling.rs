@@ -92,3 +92,27 @@ async fn unreplicated_level_8_logs_survive_full_restarts_back_and_forward() -> R
     cluster.finish();
     Ok(())
 }
+
+/// The dry run of several changes needs level 9, and both releases refuse it before that.
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_eases_a_limit_of_a_level_8_cluster_and_uses_the_room() -> Result<(), Error> {
+    let mut upgrade = Upgrade::start(Level8).await?;
+    upgrade.replace(1, New).await;
+    let file = tempfile::Builder::new().suffix(".yaml").tempfile().expect("a file");
+    let mut partitions = 0;
+    for controller in [1, 2] {
+        upgrade.control_from(controller).await?;
+        for address in upgrade.cluster.bootstrap() {
+            partitions += 1;
+            let text = format!(
+                "limits: [{{prefix: t., max_partitions: {partitions}}}]\n\
+                 topics: [{{name: t.a, partitions: {partitions}}}]"
+            );
+            std::fs::write(&file, text).expect("writable");
+            let shown = New.run(&address, &format!("apply {}", file.path().display()));
+            assert!(shown.contains("Applied 2 changes."), "{shown}");
+        }
+    }
+    upgrade.finish().await;
+    Ok(())
+}

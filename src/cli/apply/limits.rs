@@ -1,4 +1,4 @@
-//! The `limits` section of `kontiki apply`, and the limits' verdict on the topics of a plan.
+//! The `limits` section of `kontiki apply`.
 //!
 //! A limit is eased before the topics change, and tightened afterwards. So one file can make room and use it, and an export
 //! with topics that are older than their limit fits a new cluster.
@@ -9,21 +9,13 @@ use super::file::{At, Limit, Line};
 use super::manifest::at;
 use super::plan::{Action, Change, Plan};
 use super::prefix::Prefix;
-use super::steps::{Refusals, Step};
+use super::steps::Step;
 use super::{Options, Target};
 use crate::client::{Admin, Error};
 use crate::cluster::topic_limits::listed;
-use crate::controller::ConfigOperation;
-use crate::controller::topic_limits::{
-    ChangeLimits, check_figures, check_limits, is_limit_refusal,
-};
+use crate::controller::topic_limits::{ChangeLimits, check_limits};
 use crate::metadata::protection::Scope;
-use crate::metadata::topic_limits::{
-    FOREVER, Limits, is_limitable, parse_retention, retention_text,
-};
-use crate::types::ConfigResource;
-
-const RETENTION: &str = "retention.ms";
+use crate::metadata::topic_limits::{Limits, parse_retention, retention_text};
 
 pub(super) fn read(line: Line, entry: Limit) -> Result<(Scope, Limits), String> {
     let scope = Scope::one_of(entry.topic, entry.prefix)
@@ -133,108 +125,6 @@ pub(super) async fn plan(
                 plan.changes.push(Change { action, subject, details, line, step });
             }
         }
-    }
-    Ok(())
-}
-
-/// The retention that `configs` give a topic, if they decide it.
-fn retention<'a>(configs: impl Iterator<Item = (&'a String, &'a String)>) -> Option<i64> {
-    let configs = BTreeMap::from_iter(configs.map(|(key, value)| (key.as_str(), value)));
-    let deletes = configs.get("cleanup.policy").is_none_or(|it| it.contains("delete"));
-    let ms: i64 = configs.get(RETENTION).filter(|_| deletes)?.parse().ok()?;
-    Some(if ms < 0 { FOREVER } else { ms })
-}
-
-/// Corrects the `refusals` of a dry run of `plan`. The controller has judged each request alone and by the present limits,
-/// but the partitions of all add up, and the plan may change the limits. A figure that comes from a default is left to the
-/// real run.
-pub(super) async fn review(
-    admin: &Admin,
-    plan: &mut Plan,
-    refusals: &mut Refusals,
-) -> Result<(), Error> {
-    let is_of_topic = |it: &Change| {
-        matches!(it.step, Step::CreateTopic(_) | Step::AddPartitions(..) | Step::Configure(..))
-    };
-    if !plan.changes.iter().any(is_of_topic) {
-        return Ok(());
-    }
-    let present = listed(admin).await?;
-    let mut limits = BTreeMap::from_iter(present.iter().map(|it| (it.scope.clone(), it.limits)));
-    let (mut eased, mut tightened) = (Vec::new(), BTreeMap::new());
-    for change in &plan.changes {
-        match &change.step {
-            Step::Limit { scope, limits: new, eases: true } => {
-                limits.insert(scope.clone(), *new);
-                eased.push(scope);
-            }
-            Step::Limit { scope, limits: new, .. } => _ = tightened.insert(scope.clone(), *new),
-            _ => {}
-        }
-    }
-    if limits.is_empty() && tightened.is_empty() {
-        return Ok(());
-    }
-    let topics = admin.describe_cluster().await?.topics;
-    let mut sizes =
-        BTreeMap::from_iter(topics.iter().map(|(name, it)| (&**name, it.partitions.len())));
-    let sum = |sizes: &BTreeMap<&str, usize>, scope: &Scope| -> usize {
-        sizes.iter().filter(|it| scope.covers(it.0) && is_limitable(it.0)).map(|it| it.1).sum()
-    };
-    let hidden = BTreeMap::from_iter(
-        present
-            .iter()
-            .map(|it| (&it.scope, it.partition_count.saturating_sub(sum(&sizes, &it.scope)))),
-    );
-    for (index, change) in plan.changes.iter().enumerate() {
-        let (name, partitions, factor, retention_ms) = match &change.step {
-            Step::CreateTopic(it) => {
-                let configs = it.configs.iter().map(|(key, value)| (key, value));
-                (&*it.name, it.partitions.or(Some(1)), it.replication_factor, retention(configs))
-            }
-            Step::AddPartitions(name, count) => (&**name, Some(*count), None, None),
-            Step::Configure(ConfigResource::Topic(name), operations) => {
-                let own = topics.get(&**name).into_iter().flat_map(|it| &it.configs);
-                let kept = own.filter(|(key, _)| operations.iter().all(|it| it.0 != **key));
-                let set = operations.iter().filter_map(|(key, it)| match it {
-                    ConfigOperation::Set(value) => Some((key, value)),
-                    _ => None,
-                });
-                (&**name, None, None, retention(kept.chain(set)))
-            }
-            _ => continue,
-        };
-        let is_refused = refusals.get(&index).map(is_limit_refusal);
-        let is_outdated = is_refused == Some(true) && eased.iter().any(|it| it.covers(name));
-        if !is_limitable(name) || is_refused.is_some() && !is_outdated {
-            continue;
-        }
-        let size = sizes.get(name).copied().unwrap_or(0);
-        let added = partitions.map_or(0, |it| (it.unsigned_abs() as usize).saturating_sub(size));
-        let check = |all: &BTreeMap<Scope, Limits>, is_worse: bool| {
-            let all =
-                all.iter().filter(|it| it.0.covers(name)).map(|(scope, it)| (scope.clone(), *it));
-            let mut used = |scope: &Scope| sum(&sizes, scope) + hidden.get(scope).unwrap_or(&0);
-            let factor = factor.map(|it| usize::from(it.unsigned_abs())).filter(|_| is_worse);
-            let retention = retention_ms.map(|it| (it, RETENTION)).filter(|_| is_worse);
-            check_figures(&Vec::from_iter(all), name, (&mut used, added), factor, retention).err()
-        };
-        refusals.remove(&index);
-        if let Some(refusal) = check(&limits, is_outdated) {
-            refusals.insert(index, refusal);
-            continue;
-        }
-        plan.warnings.extend(check(&tightened, true).map(|refusal| {
-            change
-                .problem(&format!("it breaks a limit that is set afterwards: {}", refusal.message))
-        }));
-        sizes.insert(name, size + added);
-    }
-    let deletes = plan.changes.iter().any(|it| matches!(it.step, Step::DeleteTopic(_)));
-    if deletes && refusals.values().any(is_limit_refusal) {
-        let order =
-            "topics are pruned last, so their partitions still count; prune them in an earlier run";
-        plan.warnings.push(order.to_owned());
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! `apply` plans the changes, shows them, has the cluster validate them, and then makes them. It keeps no state, so a
 //! run can be repeated, and several can run at once.
 
+mod dry_run;
 pub(super) mod export;
 mod file;
 mod limits;
@@ -147,7 +148,7 @@ impl Target {
                 plan = rest;
                 continue;
             }
-            Box::pin(limits::review(&self.admin, &mut plan, &mut refusals)).await?;
+            Box::pin(dry_run::review(self, &mut plan, &mut refusals)).await?;
             plan.problems.extend(plan.describe(refusals));
             return Ok(plan);
         }

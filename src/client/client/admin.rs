@@ -66,7 +66,7 @@ impl NewTopic {
         }
     }
 
-    fn creatable(self) -> CreatableTopic {
+    pub fn creatable(self) -> CreatableTopic {
         CreatableTopic {
             name: self.name,
             // The node that takes the request chooses it.

@@ -15,6 +15,9 @@ mod configs;
 mod create_partitions;
 pub mod deleted;
 mod drain;
+pub mod dry_run;
+#[cfg(test)]
+mod dry_run_test;
 pub mod envelope;
 pub mod formats;
 #[cfg(test)]

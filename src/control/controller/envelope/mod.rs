@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::barrier::ReadBarrier;
 use super::deleted::{PurgeTopic, PurgeTopics, UndeleteTopic};
+use super::dry_run::DryRun;
 use super::judge::Ruling;
 use super::link::{
     ChangeLink, ChangeLinkV2, ChangeLinkV3, KeepLink, SyncAcls, SyncRole, SyncSettings, SyncTopics,
@@ -61,6 +62,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeLinkV3>(),
     request::<SyncRole>(),
     request::<ChangeLimits>(),
+    request::<DryRun>(),
     request::<ChangeSyncQuorums>(),
     request::<ReadBarrier>(),
     #[cfg(any(test, feature = "testing"))]

@@ -79,25 +79,14 @@ impl<'a> Guard<'a> {
             let sum = || self.before.limited_topics(scope).map(|it| it.partitions.len()).sum();
             *self.used.entry(scope.clone()).or_insert_with(sum)
         };
-        let retention = is_longer.then_some((new.retention_ms, new.retention_key));
-        check_figures(&all, name, (&mut used, added), is_thinner.then_some(new.factor), retention)
+        refuse_for([
+            (added > 0).then(|| too_many(&all, name, &mut used, added)).flatten(),
+            is_thinner.then(|| too_few(&all, name, new.factor)).flatten(),
+            is_longer
+                .then(|| too_long(&all, name, (new.retention_ms, new.retention_key)))
+                .flatten(),
+        ])
     }
-}
-
-/// Refuses a change of the topic `name` that breaks one of its limits, `all`. The change adds `added` partitions to those
-/// that each scope has `used`. Give the replication factor, and the retention with its config, only if they get worse.
-pub fn check_figures(
-    all: &[(Scope, Limits)],
-    name: &str,
-    (used, added): (&mut dyn FnMut(&Scope) -> usize, usize),
-    factor: Option<usize>,
-    retention: Option<(i64, &str)>,
-) -> Result<(), Refusal> {
-    refuse_for([
-        (added > 0).then(|| too_many(all, name, used, added)).flatten(),
-        factor.and_then(|it| too_few(all, name, it)),
-        retention.and_then(|it| too_long(all, name, it)),
-    ])
 }
 
 /// Whether a limit is the reason for `refusal`.

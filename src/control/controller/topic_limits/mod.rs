@@ -7,7 +7,7 @@ mod topic_limits_test;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::guard::{Guard, check_configs, check_move};
-pub use self::guard::{check_figures, check_replicas, is_limit_refusal};
+pub use self::guard::{check_replicas, is_limit_refusal};
 use super::envelope::{Access, Request};
 use super::protection::check_scope_of;
 use super::request::{invalid, refuse};
