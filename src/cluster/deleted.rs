@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::contents::Survey;
 use super::preflight::with_progress;
-use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
 use crate::controller::deleted::{PurgeTopic, UndeleteTopic};
 use crate::controller::envelope::Request;
@@ -158,10 +157,8 @@ fn candidates(topics: &[&DeletedTopic], describe: impl Fn(&DeletedTopic) -> Stri
 
 impl ClusterService {
     pub async fn list_deleted_topics(&self, context: &RequestContext) -> Result<DeletedList> {
-        let DeletedTopics { window_ms, may_undelete_any, topics } = match &self.source {
-            Source::Local { service, .. } => service.deleted_topics(context),
-            Source::Remote(admin) => Box::pin(admin.call_enveloped(&ListDeletedTopics)).await?,
-        };
+        let DeletedTopics { window_ms, may_undelete_any, topics } =
+            self.source.call(context, ListDeletedTopics).await?;
         let topics = topics.into_iter().map(|(id, partition_count, row)| DeletedTopic {
             name: row.name,
             topic_id: id.to_string(),

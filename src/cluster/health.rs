@@ -19,7 +19,7 @@ use super::{ClusterService, Result, quorum};
 use crate::client::ClusterView;
 use crate::controller::{OperationReply, OperationRequest};
 use crate::service::conditions::{Observation, Scope, kinds};
-use crate::service::hidden_topics::HiddenTopics;
+use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition};
 
@@ -94,7 +94,7 @@ impl ClusterService {
             },
             peer: voter.peer.to_string(),
         });
-        let hidden = self.source.hidden_topics(context).await?;
+        let hidden = self.source.call(context, CountHiddenTopics).await?;
         let mut brokers = brokers::summaries(&view, &hidden);
         let controller = view.controller.filter(|_| stale.is_none());
         let short = Vec::from_iter(found.extract_if(.., |it| it.kind.is(&kinds::BELOW_MIN_ISR)));

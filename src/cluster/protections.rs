@@ -3,7 +3,6 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::Admin;
 use crate::controller::protection::{ChangeProtection, ProtectionChanged};
@@ -44,13 +43,10 @@ impl ClusterService {
         &self,
         context: &RequestContext,
     ) -> Result<Vec<ListedProtection>> {
-        match &self.source {
-            Source::Remote(admin) => listed(admin).await,
-            Source::Local { service, .. } => Ok(service.protections(context)),
-        }
+        self.source.call(context, ListProtections).await
     }
 
-    /// The protections to show beside other results. Empty if no broker tells them.
+    /// The protections to show beside other results.
     pub(crate) async fn protection_scopes(&self, context: &RequestContext) -> Result<Vec<Scope>> {
         Ok(self.list_protections(context).await?.into_iter().map(|it| it.protection).collect())
     }

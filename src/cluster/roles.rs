@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::Admin;
 use crate::controller::roles::{ChangeRole, RoleChange, RoleChanged, unknown_role};
@@ -144,10 +143,7 @@ pub async fn roles(admin: &Admin) -> Result<Roles> {
 impl ClusterService {
     /// The members of all roles.
     pub async fn roles(&self, context: &RequestContext) -> Result<Roles> {
-        match &self.source {
-            Source::Remote(admin) => Box::pin(roles(admin)).await,
-            Source::Local { service, .. } => Ok(service.roles(context)?),
-        }
+        self.source.call(context, ListRoles).await.map(Roles::from_iter)
     }
 
     pub async fn list_roles(&self, context: &RequestContext) -> Result<Vec<ListedRole>> {

@@ -3,7 +3,6 @@
 //! The CLI asks brokers for everything. A node reads the metadata and the quorum's status itself, and connects to
 //! brokers only when an operation needs their partitions or coordinators.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,10 +21,9 @@ use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{BrokerView, Kind, QuorumStatus};
 use crate::service::broker_probes::{BrokerProbes, ProbeBrokers};
 use crate::service::conditions::{Observation, ObserveCluster, kinds};
+use crate::service::envelope::Query;
 use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
-use crate::service::link_calls::ListMirrorTopics;
 use crate::service::{RequestContext, Service};
-use crate::types::TopicId;
 
 /// How long to wait for the active controller. It normally answers within milliseconds, and an election
 /// takes less than this.
@@ -110,33 +108,26 @@ impl Source {
         }
     }
 
-    /// Counts the topics that the caller may not describe.
-    pub(super) async fn hidden_topics(&self, context: &RequestContext) -> Result<HiddenTopics> {
+    /// Asks a broker or, inside a node, that node. Either authorizes the caller.
+    pub(super) async fn call<Q: Query>(
+        &self,
+        context: &RequestContext,
+        query: Q,
+    ) -> Result<Q::Reply> {
         match self {
-            Self::Remote(admin) => Box::pin(admin.call_enveloped(&CountHiddenTopics)).await,
-            Self::Local { service, .. } => Ok(service.hidden_topics(context)),
+            Self::Remote(admin) => Box::pin(admin.call_enveloped(&query)).await,
+            Self::Local { service, .. } => Ok(service.query(context, query)?),
         }
     }
 
-    /// As [`Source::hidden_topics`], for a caller who need not have Describe on the cluster. `None` if it lacks that.
+    /// Counts the topics that the caller may not describe. `None` if it lacks Describe on the cluster.
     pub(super) async fn hidden_topics_if_told(
         &self,
         context: &RequestContext,
     ) -> Result<Option<HiddenTopics>> {
-        match self.hidden_topics(context).await {
+        match self.call(context, CountHiddenTopics).await {
             Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Ok(None),
             counted => counted.map(Some),
-        }
-    }
-
-    /// The link name of each mirror topic, by topic id.
-    pub(super) async fn mirror_topics(
-        &self,
-        context: &RequestContext,
-    ) -> Result<BTreeMap<TopicId, String>> {
-        match self {
-            Self::Remote(admin) => Box::pin(admin.call_enveloped(&ListMirrorTopics)).await,
-            Self::Local { service, .. } => Ok(service.mirror_topics(context)),
         }
     }
 

@@ -3,7 +3,6 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::source::Source;
 use super::{ClusterService, Result};
 use crate::client::{Admin, ClusterView};
 use crate::controller::topic_limits::{ChangeLimits, LimitsChanged, check_replicas};
@@ -34,10 +33,7 @@ pub async fn listed(admin: &Admin) -> Result<Vec<ListedLimits>> {
 
 impl ClusterService {
     pub async fn list_limits(&self, context: &RequestContext) -> Result<Vec<ListedLimits>> {
-        match &self.source {
-            Source::Remote(admin) => listed(admin).await,
-            Source::Local { service, .. } => Ok(service.topic_limits(context)),
-        }
+        self.source.call(context, ListLimits).await
     }
 
     pub async fn change_limits(

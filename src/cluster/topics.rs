@@ -15,6 +15,7 @@ use crate::client::{Admin, ClusterView, NewTopic};
 use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
+use crate::service::link_calls::ListMirrorTopics;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
 use crate::types::{ConfigResource, NodeId};
@@ -133,7 +134,7 @@ impl ClusterService {
 
     pub async fn list_topics(&self, context: &RequestContext) -> Result<Vec<ListedTopic>> {
         let view = self.visible_metadata(context).await?;
-        let mut mirrors = self.source.mirror_topics(context).await?;
+        let mut mirrors = self.source.call(context, ListMirrorTopics).await?;
         let protections = self.protection_scopes(context).await?;
         let summaries = view.topics.values().map(|topic| {
             let mut summary = TopicSummary::from(&**topic);
@@ -162,7 +163,8 @@ impl ClusterService {
             topic.configs.clear();
         }
         let mut summary = TopicSummary::from(&topic);
-        summary.mirrored_by = self.source.mirror_topics(context).await?.remove(&topic.topic_id);
+        summary.mirrored_by =
+            self.source.call(context, ListMirrorTopics).await?.remove(&topic.topic_id);
         summary.protected_by = covering(&self.protection_scopes(context).await?, name);
         Ok(TopicDescription {
             detail: TopicDetail {

@@ -6,8 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::AclOperation::{self, Describe};
-use super::envelope::ClientCall;
-use super::{BrokerService, RequestContext, Resource};
+use super::envelope::{ClientCall, Query};
+use super::{BrokerService, RequestContext, Resource, Service};
 use crate::client::coordinators::ListCoordinators;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
@@ -63,14 +63,14 @@ impl Message for CheckAccess {
     const SCHEMA: Schema = Schema { name: "CheckAccess", number: 11, version: 1, level: 6 };
 }
 
-impl ClientCall for CheckAccess {
+impl Query for CheckAccess {
     type Reply = ();
 
     fn access(&self) -> Access {
         Access::AnyClient
     }
 
-    async fn serve(self, service: &BrokerService, context: &RequestContext) -> Result<(), Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<(), Refusal> {
         let operation =
             AclOperation::from_name(&self.operation).ok_or_else(|| invalid("operation"))?;
         let resource = match ResourceType::from_name(&self.resource_type) {
@@ -93,14 +93,14 @@ impl Message for CheckDeletion {
     const SCHEMA: Schema = Schema { name: "CheckDeletion", number: 12, version: 1, level: 6 };
 }
 
-impl ClientCall for CheckDeletion {
+impl Query for CheckDeletion {
     type Reply = ();
 
     fn access(&self) -> Access {
         Access::AnyClient
     }
 
-    async fn serve(self, service: &BrokerService, context: &RequestContext) -> Result<(), Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<(), Refusal> {
         service.check_deletion(context, &self.topic)
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::AclOperation::{Alter, Describe};
 use super::content_calls::BrokerAnswer;
-use super::envelope::ClientCall;
+use super::envelope::{ClientCall, Query};
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
@@ -32,18 +32,14 @@ pub struct DeletedTopics {
     pub topics: Vec<(TopicId, usize, SoftDeletion)>,
 }
 
-impl ClientCall for ListDeletedTopics {
+impl Query for ListDeletedTopics {
     type Reply = DeletedTopics;
 
     fn access(&self) -> Access {
         Access::AnyClient
     }
 
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<DeletedTopics, Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<DeletedTopics, Refusal> {
         Ok(service.deleted_topics(context))
     }
 }

@@ -114,6 +114,33 @@ pub trait ClientCall: Message {
     ) -> impl Future<Output = Result<Self::Reply, Refusal>> + Send;
 }
 
+/// A [`ClientCall`] that any node answers from its metadata, also one that is no broker.
+pub trait Query: Message {
+    /// As [`ClientCall::Reply`].
+    type Reply: Serialize + DeserializeOwned + Send + 'static;
+
+    fn access(&self) -> Access;
+
+    /// As [`ClientCall::serve`].
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<Self::Reply, Refusal>;
+}
+
+impl<Q: Query> ClientCall for Q {
+    type Reply = Q::Reply;
+
+    fn access(&self) -> Access {
+        Query::access(self)
+    }
+
+    async fn serve(
+        self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> Result<Q::Reply, Refusal> {
+        self.answer(service, context)
+    }
+}
+
 type Served<'a> = BoxFuture<'a, Result<Reply, Refusal>>;
 type Handler = for<'a> fn(&'a BrokerService, &'a RequestContext, Sealed) -> Served<'a>;
 
@@ -129,6 +156,12 @@ const fn call<C: ClientCall>() -> (Schema, Handler) {
 }
 
 impl Service {
+    /// Authorizes and answers `query` inside this node.
+    pub fn query<Q: Query>(&self, context: &RequestContext, query: Q) -> Result<Q::Reply, Refusal> {
+        self.require_access(context, &Query::access(&query))?;
+        query.answer(self, context)
+    }
+
     pub(super) fn require_access(
         &self,
         context: &RequestContext,

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::counts::{ReplicaCounts, ReplicaSet};
-use super::envelope::ClientCall;
-use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
+use super::envelope::Query;
+use super::{AclOperation, RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::metadata::InternalTopic;
@@ -39,18 +39,14 @@ pub struct HiddenTopics {
     pub brokers: BTreeMap<NodeId, ReplicaCounts>,
 }
 
-impl ClientCall for CountHiddenTopics {
+impl Query for CountHiddenTopics {
     type Reply = HiddenTopics;
 
     fn access(&self) -> Access {
         Access::Cluster(AclOperation::Describe)
     }
 
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<HiddenTopics, Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<HiddenTopics, Refusal> {
         Ok(service.hidden_topics(context))
     }
 }

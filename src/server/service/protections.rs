@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::AclOperation::Describe;
-use super::envelope::ClientCall;
-use super::{BrokerService, RequestContext, Resource, Service};
+use super::envelope::Query;
+use super::{RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::metadata::protection::{Protection, Scope};
@@ -26,18 +26,14 @@ impl Message for ListProtections {
     const SCHEMA: Schema = Schema { name: "ListProtections", number: 130, version: 1, level: 8 };
 }
 
-impl ClientCall for ListProtections {
+impl Query for ListProtections {
     type Reply = Vec<ListedProtection>;
 
     fn access(&self) -> Access {
         Access::AnyClient
     }
 
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<Self::Reply, Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<Self::Reply, Refusal> {
         Ok(service.protections(context))
     }
 }

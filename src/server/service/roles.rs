@@ -3,34 +3,23 @@
 use std::collections::BTreeSet;
 
 use super::AclOperation::Describe;
-use super::envelope::ClientCall;
-use super::{BrokerService, RequestContext, Resource, Service};
+use super::envelope::Query;
+use super::{RequestContext, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::metadata::MetadataImage;
-use crate::metadata::roles::{ListRoles, ROLE, Role, RoleMember, Roles, is_shared};
+use crate::metadata::roles::{ListRoles, ROLE, Role, RoleMember, is_shared};
 use crate::security::acl::AclSettings;
 
-impl ClientCall for ListRoles {
+impl Query for ListRoles {
     type Reply = Vec<(String, BTreeSet<String>)>;
 
     fn access(&self) -> Access {
         Access::Cluster(Describe)
     }
 
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<Self::Reply, Refusal> {
-        service.roles(context).map(Vec::from_iter)
-    }
-}
-
-impl Service {
-    pub fn roles(&self, context: &RequestContext) -> Result<Roles, Refusal> {
-        self.authorize(context, Describe, Resource::Cluster)?;
-        Ok(self.node.image().roles())
+    fn answer(self, service: &Service, _: &RequestContext) -> Result<Self::Reply, Refusal> {
+        Ok(Vec::from_iter(service.node.image().roles()))
     }
 }
 

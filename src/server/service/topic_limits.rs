@@ -4,8 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::AclOperation::Describe;
-use super::envelope::ClientCall;
-use super::{BrokerService, RequestContext, Resource, Service};
+use super::envelope::Query;
+use super::{RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::metadata::protection::Scope;
@@ -41,18 +41,14 @@ impl Message for ListLimits {
     const SCHEMA: Schema = Schema { name: "ListLimits", number: 155, version: 1, level: 8 };
 }
 
-impl ClientCall for ListLimits {
+impl Query for ListLimits {
     type Reply = Vec<ListedLimits>;
 
     fn access(&self) -> Access {
         Access::AnyClient
     }
 
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<Self::Reply, Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<Self::Reply, Refusal> {
         Ok(service.topic_limits(context))
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AclOperation::{Alter, Describe, Read};
-use super::envelope::ClientCall;
+use super::envelope::{ClientCall, Query};
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
 use crate::broker::link::questions::{Answer, Question};
@@ -67,18 +67,14 @@ impl Message for ListMirrorTopics {
     const SCHEMA: Schema = Schema { name: "ListMirrorTopics", number: 82, version: 1, level: 7 };
 }
 
-impl ClientCall for ListMirrorTopics {
+impl Query for ListMirrorTopics {
     type Reply = BTreeMap<TopicId, String>;
 
     fn access(&self) -> Access {
         Access::AnyClient
     }
 
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<Self::Reply, Refusal> {
+    fn answer(self, service: &Service, context: &RequestContext) -> Result<Self::Reply, Refusal> {
         Ok(service.mirror_topics(context))
     }
 }
