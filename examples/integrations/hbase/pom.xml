@@ -10,7 +10,7 @@
   <artifactId>hbase</artifactId>
   <version>1</version>
   <dependencies>
-    <dependency><groupId>org.apache.hbase</groupId><artifactId>hbase-server</artifactId><version>2.6.4-hadoop3</version></dependency>
+    <dependency><groupId>org.apache.hbase</groupId><artifactId>hbase-server</artifactId><version>2.6.7</version></dependency>
     <!-- The Hadoop that HBase names does not run on Java 25. -->
     <dependency><groupId>org.apache.hadoop</groupId><artifactId>hadoop-common</artifactId><version>3.5.0</version></dependency>
     <dependency><groupId>org.apache.hadoop</groupId><artifactId>hadoop-auth</artifactId><version>3.5.0</version></dependency>
