@@ -196,9 +196,10 @@ impl Node {
 
     /// Registers its broker.
     pub(crate) async fn register(&self) -> BrokerEpoch {
+        let term = self.status().term;
         let epoch = match self.submit(registration(&self.identity)).await {
             Ok(Ok(ControllerReply::RegisterBroker { broker_epoch })) => broker_epoch,
-            other => panic!("not registered: {other:?}"),
+            other => panic!("not registered in term {term}: {other:?}; now {:?}", self.status()),
         };
         self.identity.set_broker_epoch(epoch);
         epoch

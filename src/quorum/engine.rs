@@ -288,3 +288,39 @@ async fn guard(
         (Ok(()), Ok(())) => fault.stop("the metadata quorum stopped"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::repair::reset;
+
+    /// A metadata directory whose stores exist, and are closed.
+    async fn used_directory() -> tempfile::TempDir {
+        let directory = tempfile::tempdir().expect("a directory");
+        drop(Stores::open(directory.path()).await.expect("new stores"));
+        assert!(!Marker::Rewound.is_set(directory.path()));
+        directory
+    }
+
+    #[tokio::test]
+    async fn a_start_that_sets_diverged_metadata_aside_notes_the_rewind() {
+        let directory = used_directory().await;
+        let path = directory.path();
+        Marker::Diverged.set(path).expect("writable");
+        drop(Stores::open(path).await.expect("empty stores"));
+        assert!(Marker::Rewound.is_set(path) && !Marker::Diverged.is_set(path));
+    }
+
+    #[tokio::test]
+    async fn a_reset_notes_a_rewind_only_if_the_metadata_has_diverged() {
+        for has_diverged in [false, true] {
+            let directory = used_directory().await;
+            let path = directory.path();
+            if has_diverged {
+                Marker::Diverged.set(path).expect("writable");
+            }
+            assert!(reset(path, false).expect("reset").is_some());
+            assert_eq!(Marker::Rewound.is_set(path), has_diverged);
+        }
+    }
+}
