@@ -8,8 +8,7 @@ use crate::protocol::native::{Hello, HelloReply, NodeHello, Purpose, Refused};
 use crate::types::{BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, random};
 
 /// Said in every hello, for the logs of the other side.
-/// The suffix tells this build from the first release, which cannot decode authorization errors.
-pub(super) const SOFTWARE: &str = concat!("kontiki/", env!("CARGO_PKG_VERSION"), "+acls");
+pub(super) const SOFTWARE: &str = concat!("kontiki/", env!("CARGO_PKG_VERSION"));
 
 /// Shared by everything that opens or accepts connections. The cluster id is set once, when the node has formed or
 /// joined a cluster; the broker epoch with each registration.

@@ -417,7 +417,6 @@ impl Admin {
                 let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
                 let mut last_cause = "no broker is available".to_owned();
                 let (mut refused_login, mut no_listener) = (None, false);
-                let mut not_understood = 0;
                 for address in &tried {
                     let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
                     let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
@@ -448,10 +447,6 @@ impl Admin {
                                 error,
                                 net::Error::Remote(WireError::NotReady(_) | WireError::Unexpected)
                             );
-                            not_understood += usize::from(matches!(
-                                error,
-                                net::Error::Remote(WireError::Malformed(_))
-                            ));
                             is_there |= matches!(error, net::Error::Remote(_));
                             is_uncertain |= !error.certainly_not_delivered() && !refused;
                             (last_cause, no_listener) = (cause(&error), error.found_no_listener());
@@ -461,16 +456,6 @@ impl Admin {
                 }
                 if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
                     return Err(error);
-                }
-                let feature = match call.request {
-                    ControllerRequest::Security(_) => Some("users, ACLs and quotas"),
-                    ControllerRequest::Operation(_) => Some("this operation"),
-                    _ => None,
-                };
-                if let Some(feature) = feature.filter(|_| not_understood == tried.len().max(1)) {
-                    let message =
-                        format!("the brokers run a release without {feature}; upgrade them");
-                    return Err(Refusal::new(ErrorCode::UnsupportedVersion, message).into());
                 }
                 let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
                 if !is_there {

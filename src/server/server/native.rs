@@ -47,8 +47,6 @@ use crate::types::log::{debug, info};
 use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, TopicIdPartition, random};
 
-/// How programs that were built with the client of the first release introduce themselves.
-const FIRST_RELEASE: &str = "kontiki/0.1.0";
 /// How long an admin request waits for the active controller and for every live broker to serve its result.
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
 /// Calls that were taken get this long to be answered when the node stops.
@@ -98,15 +96,12 @@ async fn serve_calls(
         context = RequestContext::of_login(identity, context.listener().clone(), context.address())
             .revocable(before, identity);
     }
-    let mut context = operations.apply_claim(context, claim).await;
+    let context = operations.apply_claim(context, claim).await;
     let served = [Purpose::Client];
     let hello =
         accept_hello(&mut reader, &mut writer, operations.identity(), &served, limits).await?;
     let Some(hello) = hello else { return Ok(()) };
-    if hello.software == FIRST_RELEASE {
-        context = context.without_denial_codes();
-    }
-    // The form is `kontiki/0.3.0+acls`.
+    // The form is `kontiki/0.4.0`, perhaps with `+` and a suffix.
     let software = hello.software.split('+').next().and_then(|it| it.split_once('/'));
     let context = operations.count_client(&context, OWN_CLIENT_ID, software);
     let client = context.client().cloned();

@@ -153,11 +153,7 @@ impl Policy {
             "authorization denied"
         );
         self.audit_denial(context, operation, resource);
-        Err(if context.knows_denial_codes() {
-            resource.denial_code()
-        } else {
-            ErrorCode::PolicyViolation
-        })
+        Err(resource.denial_code())
     }
 
     /// Like [`Policy::require`], but the error also has a message that names the missing permission.

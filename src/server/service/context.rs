@@ -80,7 +80,6 @@ struct Connection {
     stored_login: Option<Arc<StoredLogin>>,
     listener: ListenerName,
     address: IpAddr,
-    knows_denial_codes: bool,
     socket: Option<Arc<ClientSocket>>,
     client: Option<Arc<Client>>,
 }
@@ -110,7 +109,6 @@ impl RequestContext {
             stored_login: None,
             listener,
             address,
-            knows_denial_codes: true,
             socket: None,
             client: None,
         };
@@ -206,17 +204,6 @@ impl RequestContext {
 
     pub(crate) fn claim(&self) -> Option<Arc<Claim>> {
         self.connection.claim.clone()
-    }
-
-    /// Marks the caller as a program that was built with the client of the first release, which cannot decode Kafka's
-    /// authorization errors. Its denials are reported as POLICY_VIOLATION.
-    pub(crate) fn without_denial_codes(mut self) -> Self {
-        Arc::make_mut(&mut self.connection).knows_denial_codes = false;
-        self
-    }
-
-    pub(super) fn knows_denial_codes(&self) -> bool {
-        self.connection.knows_denial_codes
     }
 
     pub(crate) fn authentication(&self) -> Authentication {

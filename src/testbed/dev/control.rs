@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 
-use super::layout::{DATA_DEFAULT, Memory};
+use super::layout::DATA_DEFAULT;
 use crate::cli::error::Failure;
 use crate::types::text::shell_quote;
 
@@ -150,15 +150,10 @@ pub(super) async fn listen(data: &Path, base_port: u16) -> Result<(UnixListener,
     Ok((listener, path))
 }
 
-/// Connects to the socket that `data` records, or else to where a supervisor of an earlier release listens.
+/// Connects to the socket that `data` records.
 async fn connect(data: &Path) -> Option<UnixStream> {
-    let memory = Memory::read(data)?;
-    if let Ok(path) = fs::read(data.join(SOCKET_FILE))
-        && let Ok(stream) = UnixStream::connect(OsStr::from_bytes(&path)).await
-    {
-        return Some(stream);
-    }
-    UnixStream::connect(socket_path(memory.base_port).ok()?).await.ok()
+    let path = fs::read(data.join(SOCKET_FILE)).ok()?;
+    UnixStream::connect(OsStr::from_bytes(&path)).await.ok()
 }
 
 /// The supervisor of the cluster in this directory, and never that of another: it may be asked to kill.
@@ -222,12 +217,11 @@ mod tests {
         // No port is taken: the number only names the socket.
         let base_port = 50_000 + u16::try_from(std::process::id() % 10_000).expect("small");
         for name in ["runs", "ended"] {
-            let memory = serde_json::to_vec(&Memory { nodes: 3, base_port }).expect("JSON");
             fs::create_dir(root.join(name)).expect("new");
-            fs::write(root.join(name).join("dev.json"), memory).expect("written");
         }
         let runs = root.join("runs");
         let (listener, socket) = listen(&runs, base_port).await.expect("nobody else has it");
+        fs::copy(runs.join(SOCKET_FILE), root.join("ended").join(SOCKET_FILE)).expect("copied");
         let status = json!({ "data": runs.display().to_string() });
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
