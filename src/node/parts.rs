@@ -47,7 +47,7 @@ impl admin::Node for Parts {
         call: ControllerCall,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
-        Box::pin(async move { self.broker()?.admin_call(call, timeout).await })
+        Box::pin(async move { self.broker()?.admin(call, timeout).await })
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Broker;
 use super::membership::visibility::VISIBLE_WAIT_MAX;
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::net::BoxFuture;
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
@@ -24,16 +24,6 @@ impl Broker {
     /// What changes nothing waits only until this broker knows the metadata that it was decided on.
     /// REQUEST_TIMED_OUT means that the request may have been applied.
     pub async fn admin(
-        &self,
-        principal: &str,
-        request: ControllerRequest,
-        timeout: Duration,
-    ) -> Result<ControllerReply, Refusal> {
-        self.admin_call(ControllerCall::new(principal, request), timeout).await
-    }
-
-    /// As [`Broker::admin`].
-    pub async fn admin_call(
         &self,
         call: ControllerCall,
         timeout: Duration,

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::testing::{Nodes, batch, rack, until};
 use super::{Broker, FetchPartition, FetchQuery, FetchedSlice};
 use crate::broker::ProduceQuery;
-use crate::controller::{ControllerReply, ControllerRequest, Reassignment, TopicSelector};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Reassignment, TopicSelector};
 use crate::metadata::config::Durability;
 use crate::protocol::ErrorCode;
 use crate::storage::tape::{Fault, Kind, Tape};
@@ -168,7 +168,7 @@ async fn a_deleted_topic_is_gone_everywhere() {
     nodes.produce(id, "x", -1).await.expect("acknowledged");
     let topics = vec![TopicSelector::Name("t".to_owned())];
     let request = ControllerRequest::DeleteTopics { topics };
-    let reply = nodes.broker(NodeId(2)).admin("test", request, LONG).await.expect("decided");
+    let reply = nodes.broker(NodeId(2)).admin(ControllerCall::new("test", request), LONG).await.expect("decided");
     assert!(matches!(reply, ControllerReply::DeleteTopics { results, .. } if results[0].is_ok()));
     for broker in nodes.brokers() {
         assert!(broker.partition(id).is_none() && broker.image().topic("t").is_none());
@@ -265,7 +265,7 @@ async fn a_broker_deletes_what_it_knew_to_be_its_own_and_sets_aside_what_it_did_
         }
         let topics = vec![TopicSelector::Name(topic.to_owned())];
         let delete = ControllerRequest::DeleteTopics { topics };
-        nodes.broker(NodeId(1)).admin("test", delete, LONG).await.expect("decided");
+        nodes.broker(NodeId(1)).admin(ControllerCall::new("test", delete), LONG).await.expect("decided");
         nodes.restart(away).await;
         until("the directory is put away", || names().iter().any(|it| it.ends_with(becomes))).await;
         assert_eq!(names().len(), 1, "{:?}", names());
@@ -281,12 +281,12 @@ async fn a_topic_that_was_made_anew_while_a_broker_was_away_has_its_replica_ther
     nodes.kill(away);
     let topics = vec![TopicSelector::Name("t".to_owned())];
     let delete = ControllerRequest::DeleteTopics { topics };
-    nodes.broker(NodeId(1)).admin("test", delete, LONG).await.expect("decided");
+    nodes.broker(NodeId(1)).admin(ControllerCall::new("test", delete), LONG).await.expect("decided");
     let new = first_of(nodes.create_topic(NodeId(1), "t", 1, 2).await);
     let replicas = Some([1, 2, 3].map(NodeId).to_vec());
     let partitions = vec![Reassignment { partition: new, replicas }];
     let extend = ControllerRequest::Reassign { partitions };
-    nodes.broker(NodeId(1)).admin("test", extend, LONG).await.expect("decided");
+    nodes.broker(NodeId(1)).admin(ControllerCall::new("test", extend), LONG).await.expect("decided");
 
     nodes.restart(away).await;
     until("it is in sync", || nodes.partition(new).isr.contains(&away)).await;
@@ -591,7 +591,7 @@ async fn a_replica_that_does_not_say_whose_it_is_any_more_leaves_no_empty_leader
     until("it serves again", || nodes.controller.image().offline.is_empty()).await;
     until("it is ready", || nodes.broker(node).readiness().is_ok()).await;
     let request = ControllerRequest::ElectUnclean { partitions: Some(vec![id]), leader: None };
-    nodes.broker(node).admin("test", request, LONG).await.expect("decided");
+    nodes.broker(node).admin(ControllerCall::new("test", request), LONG).await.expect("decided");
     assert_eq!(nodes.values(id).await, ["value"]);
 }
 

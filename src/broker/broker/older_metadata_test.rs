@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::testing::{Nodes, until};
-use crate::controller::{ControllerRequest, Reassignment, TopicSelector};
+use crate::controller::{ControllerCall, ControllerRequest, Reassignment, TopicSelector};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::Durability;
 use crate::metadata::test_support::nodes as ids;
 use crate::types::{NodeId, TopicIdPartition};
 
 async fn admin(nodes: &Nodes, request: ControllerRequest) {
-    let reply = nodes.broker(NodeId(1)).admin("test", request, Duration::from_secs(120)).await;
+    let reply = nodes
+        .broker(NodeId(1))
+        .admin(ControllerCall::new("test", request), Duration::from_secs(120))
+        .await;
     reply.expect("decided");
 }
 

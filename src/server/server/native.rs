@@ -429,7 +429,7 @@ impl Service {
         query.entries.rotate_left(first.unwrap_or(0));
         let mut shutdown = self.shutdown.clone();
         let mut found = tokio::select! {
-            found = self.operations.fetch_within_quota(&self.context, query) => found,
+            found = self.operations.fetch(&self.context, query) => found,
             // It asks somebody else then.
             _ = shutdown.wait_for(|stop| *stop) => return,
         };

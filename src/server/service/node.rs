@@ -52,6 +52,6 @@ impl Node for BrokerNode {
         call: ControllerCall,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<ControllerReply, Refusal>> {
-        Box::pin(self.0.admin_call(call, timeout))
+        Box::pin(self.0.admin(call, timeout))
     }
 }

@@ -13,9 +13,9 @@ use serde_json::json;
 use super::AclOperation::{self, Alter, ClusterAction, Delete, Describe, Read, Write};
 use super::denied::Denied;
 use super::metadata_view::broker_address;
+use super::throttling::{charge_fetch, limit_fetch};
 use super::usage::count_fetch;
 use super::{BrokerService, RequestContext, Resource};
-use crate::broker::usage::Client;
 use crate::broker::{
     FetchQuery, FetchedSlice, ProduceQuery, Search, TierQuery, TransactionProtocol, TrimResult,
     WriteOrigin,
@@ -130,22 +130,14 @@ impl BrokerService {
     }
 
     /// Reads records, and returns one result for each entry of `query`. Only a broker that has the caller's listener
-    /// is offered as a preferred read replica.
+    /// is offered as a preferred read replica. A client over its `consumer_byte_rate` gets offsets and errors, but no
+    /// records.
     pub async fn fetch(
         &self,
         context: &RequestContext,
-        query: FetchQuery,
-    ) -> Vec<Result<FetchedSlice, PartitionError>> {
-        self.fetch_for(context, context.client(), query).await
-    }
-
-    /// As [`BrokerService::fetch`], and counts the bytes for `client`.
-    pub(super) async fn fetch_for(
-        &self,
-        context: &RequestContext,
-        client: Option<&Arc<Client>>,
         mut query: FetchQuery,
     ) -> Vec<Result<FetchedSlice, PartitionError>> {
+        let meter = limit_fetch(context, &mut query);
         let mut check = self.partition_check(context, Read);
         let denied = Denied::remove(&mut query.entries, |it| check(it.partition));
         if !denied.is_empty() {
@@ -162,7 +154,10 @@ impl BrokerService {
                 *result = Err(denial);
             }
         }
-        count_fetch(client, &query.entries, &results);
+        if let Some(meter) = meter {
+            charge_fetch(meter, &query.entries, &mut results).await;
+        }
+        count_fetch(context.client(), &query.entries, &results);
         denied.merge(results)
     }
 

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::{BrokerService, RequestContext, Service};
-use crate::broker::{FetchQuery, FetchedSlice};
+use super::{RequestContext, Service};
+use crate::broker::{FetchPartition, FetchQuery, FetchedSlice};
 use crate::protocol::native::PartitionError;
-use crate::security::quota::ConnectionMeter;
+use crate::security::quota::{ConnectionMeter, Meter};
 use crate::storage::Slice;
 
 impl Service {
@@ -22,31 +22,31 @@ impl Service {
     }
 }
 
-impl BrokerService {
-    /// Like [`BrokerService::fetch`], but applies `consumer_byte_rate`. A client over its quota gets
-    /// offsets and errors, but no records.
-    pub(crate) async fn fetch_within_quota(
-        &self,
-        context: &RequestContext,
-        mut query: FetchQuery,
-    ) -> Vec<Result<FetchedSlice, PartitionError>> {
-        let limit = context.meter().and_then(|meter| Some((meter, meter.fetch_size_max()?)));
-        let Some((meter, size_max)) = limit else { return self.fetch(context, query).await };
-        query.bytes_max = query.bytes_max.min(size_max);
-        // Whole batches may not fill the limit.
-        query.bytes_min = query.bytes_min.min(size_max.div_ceil(2));
-        let entries = query.entries.clone();
-        let mut results = self.fetch_for(context, None, query).await;
-        let size: usize = results.iter().flatten().map(|fetched| fetched.slice.size).sum();
-        if size > 0 && !Box::pin(meter.admit_fetched(size)).await {
-            for (result, entry) in results.iter_mut().zip(&entries) {
-                if let Ok(fetched) = result {
-                    (fetched.slice, fetched.aborted) =
-                        (Slice::empty(entry.fetch_offset), Vec::new());
-                }
+/// Limits the size of `query` to what `consumer_byte_rate` allows. Returns the caller's meter if it has that quota.
+pub(super) fn limit_fetch<'a>(
+    context: &'a RequestContext,
+    query: &mut FetchQuery,
+) -> Option<&'a Meter> {
+    let meter = context.meter()?;
+    let size_max = meter.fetch_size_max()?;
+    query.bytes_max = query.bytes_max.min(size_max);
+    // Whole batches may not fill the limit.
+    query.bytes_min = query.bytes_min.min(size_max.div_ceil(2));
+    Some(meter)
+}
+
+/// Charges the records in `results` to `meter`, or removes them if the quota does not admit them in time.
+pub(super) async fn charge_fetch(
+    meter: &Meter,
+    entries: &[FetchPartition],
+    results: &mut [Result<FetchedSlice, PartitionError>],
+) {
+    let size: usize = results.iter().flatten().map(|fetched| fetched.slice.size).sum();
+    if size > 0 && !Box::pin(meter.admit_fetched(size)).await {
+        for (result, entry) in results.iter_mut().zip(entries) {
+            if let Ok(fetched) = result {
+                (fetched.slice, fetched.aborted) = (Slice::empty(entry.fetch_offset), Vec::new());
             }
         }
-        super::usage::count_fetch(context.client(), &entries, &results);
-        results
     }
 }

@@ -154,7 +154,7 @@ impl Driver<'_> {
         let call = ControllerCall { once: Some(random::uuid()), ..call };
         let ask = move |broker: Arc<Broker>| async move {
             let (before, began) = (broker.image(), elapsed());
-            let answer = match broker.admin_call(call, REQUEST_TIMEOUT).await {
+            let answer = match broker.admin(call, REQUEST_TIMEOUT).await {
                 Err(it) if it.code == ErrorCode::RequestTimedOut => return Err(it.code),
                 answer => answer,
             };

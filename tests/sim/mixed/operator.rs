@@ -93,7 +93,7 @@ impl Cluster {
         let once = request.must_happen_once().then(random::uuid);
         let call = ControllerCall { once, ..ControllerCall::new("operator", request) };
         let ask = move |broker: Arc<Broker>| async move {
-            match broker.admin_call(call, REQUEST_TIMEOUT).await.and_then(first_refusal) {
+            match broker.admin(call, REQUEST_TIMEOUT).await.and_then(first_refusal) {
                 Err(Refusal { code: code @ ErrorCode::RequestTimedOut, .. }) => Err(code),
                 answer => Ok(answer),
             }

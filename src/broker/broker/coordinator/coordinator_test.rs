@@ -10,7 +10,7 @@ use crate::broker::Broker;
 use crate::broker::conditions::{Observations, kinds};
 use crate::broker::partition::Partition;
 use crate::broker::testing::{Nodes, batch, until};
-use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest, Reassignment};
+use crate::controller::{ConfigChange, ConfigOperation, ControllerCall, ControllerRequest, Reassignment};
 use crate::coordinator::group::{Caller, Late};
 use crate::coordinator::{BATCH_SIZE_MAX, InternalTopic, partition_of};
 use crate::metadata::config::{Durability, TopicConfig};
@@ -214,7 +214,7 @@ async fn a_rebalance_outlives_a_reassignment() {
         let replicas = Some(vec![coordinator, stays]);
         let partitions = vec![Reassignment { partition: id, replicas }];
         let reassign = ControllerRequest::Reassign { partitions };
-        broker.admin("test", reassign, LONG).await.expect("decided");
+        broker.admin(ControllerCall::new("test", reassign), LONG).await.expect("decided");
         let replica = broker.partition(id).expect("it leads");
         until("the other replica has gone", || replica.leader_epoch() == epoch).await;
     }
@@ -247,7 +247,7 @@ async fn transactions_are_never_led_by_who_has_lost_some() {
     let operations = vec![("unclean.leader.election.enable".to_owned(), set)];
     let changes = vec![ConfigChange { resource: ConfigResource::Cluster, operations }];
     let alter = ControllerRequest::AlterConfigs { changes, validate_only: false };
-    broker.admin("test", alter, LONG).await.expect("decided");
+    broker.admin(ControllerCall::new("test", alter), LONG).await.expect("decided");
     for (topic, is_allowed) in
         [(InternalTopic::ConsumerOffsets, true), (InternalTopic::TransactionState, false)]
     {

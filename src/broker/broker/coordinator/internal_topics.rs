@@ -140,7 +140,7 @@ impl Broker {
             let message = format!("cannot create {name}: {refusal}");
             Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
         };
-        match self.admin(PRINCIPAL, create, CREATE_TIMEOUT).await {
+        match self.admin(ControllerCall::new(PRINCIPAL, create), CREATE_TIMEOUT).await {
             Ok(ControllerReply::CreateTopics { results, .. }) => match results.first() {
                 Some(Err(refusal)) if refusal.code != ErrorCode::TopicAlreadyExists => {
                     unavailable(refusal)

@@ -213,7 +213,9 @@ impl Broker {
         request: R,
     ) -> Result<R::Reply, Refusal> {
         let (principal, request) = (format!("link-{link}"), request.to_request());
-        R::read_reply(&self.admin(&principal, request, CONTROLLER_TIMEOUT).await?)
+        R::read_reply(
+            &self.admin(ControllerCall::new(principal, request), CONTROLLER_TIMEOUT).await?,
+        )
     }
 
     /// Returns a view of the links that includes everything the controller had committed when this was called.

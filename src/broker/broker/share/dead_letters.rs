@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::partition::SharePartition;
 use super::persistence::BACKOFF;
 use crate::broker::{Broker, ProduceQuery, cold_read};
-use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, CreatableTopic};
 use crate::coordinator::group::share::window::{DeadLetters, Failure};
 use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, DeadLetterValues};
 use crate::protocol::ErrorCode;
@@ -197,7 +197,7 @@ impl Broker {
                 .collect(),
         };
         let create = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
-        let refusal = match self.admin("coordinator", create, TIMEOUT).await {
+        let refusal = match self.admin(ControllerCall::new("coordinator", create), TIMEOUT).await {
             Ok(ControllerReply::CreateTopics { results, .. }) => {
                 results.into_iter().find_map(Result::err)
             }

@@ -19,7 +19,7 @@ use crate::broker::{
     Broker, BrokerConfig, BrokerResources, Error, FetchPartition, FetchQuery, InternalTopicsConfig,
     Metrics, ProduceQuery,
 };
-use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, CreatableTopic};
 use crate::metadata::config::{Durability, StaticConfig};
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::net::{
@@ -277,7 +277,7 @@ impl Nodes {
         };
         let topic_id = topic.topic_id;
         let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
-        match self.broker(via).admin("test", request, LONG).await.expect("decided") {
+        match self.broker(via).admin(ControllerCall::new("test", request), LONG).await.expect("decided") {
             ControllerReply::CreateTopics { results, .. } => {
                 results.into_iter().for_each(|result| _ = result.expect("created"));
             }
@@ -296,7 +296,7 @@ impl Nodes {
         let none = (crate::metadata::deleted::UNDELETE_WINDOW.to_owned(), ConfigOperation::Set("0".to_owned()));
         let changes = vec![ConfigChange { resource: crate::types::ConfigResource::Cluster, operations: vec![none] }];
         let request = ControllerRequest::AlterConfigs { changes, validate_only: false };
-        self.broker(NodeId(1)).admin("test", request, LONG).await.expect("decided");
+        self.broker(NodeId(1)).admin(ControllerCall::new("test", request), LONG).await.expect("decided");
     }
 
     pub(in crate::broker) fn leader(&self, id: TopicIdPartition) -> NodeId {

@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use super::site::{ANONYMOUS, allow, any_acl, deny, fetch};
 use super::*;
 use crate::broker::{FetchPartition, FetchQuery, ProduceQuery};
-use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest};
+use crate::controller::{ConfigChange, ConfigOperation, ControllerCall, ControllerRequest};
 use crate::protocol::kafka::{AclCreation, DescribeAclsRequest, FetchRequest, Records};
 use crate::protocol::native::{ImportReply, ImportRequest};
 use crate::service::AclOperation::*;
@@ -73,7 +73,7 @@ async fn a_regex_subscription_follows_the_acls_of_its_own_member() {
     let operations = vec![("consumer.assignment.interval.ms".to_owned(), at_once)];
     let changes = vec![ConfigChange { resource: ConfigResource::Group("g".into()), operations }];
     let alter = ControllerRequest::AlterConfigs { changes, validate_only: false };
-    fixture.broker().admin("", alter, DEADLINE).await.unwrap();
+    fixture.broker().admin(ControllerCall::new("", alter), DEADLINE).await.unwrap();
     fixture.site().set_acls(vec![allow("*", (Read, GROUP)), allow("allowed", (Read, TOPIC))]).await;
     let assigned = async |fixture: &mut Fixture| {
         let mut topics = Vec::new();
@@ -168,7 +168,7 @@ async fn a_streams_member_creates_internal_topics_only_with_its_own_permissions(
 
 #[tokio::test]
 async fn a_request_without_items_stores_no_answer() {
-    use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+    use crate::controller::{ControllerReply, Refusal};
     let fixture = Fixture::start().await;
     fixture.grant(&[]);
     for request in [

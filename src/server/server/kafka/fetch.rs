@@ -68,7 +68,7 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
         rack: rack.filter(|_| call.front.config.nearest_replicas),
         entries,
     };
-    let results = call.service().fetch_within_quota(&call.context, query).await;
+    let results = call.service().fetch(&call.context, query).await;
     let fetched = || results.iter().flatten().map(|it| it.slice.size).sum::<usize>();
     if wait != asked_wait && fetched() >= size(request.min_bytes).min(size(request.max_bytes)) {
         call.account.on_fetch_satisfied();
