@@ -104,7 +104,8 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
     match args.command {
         GroupCommand::List { lag: true } => {
             let mut groups = service.list_groups(context).await?;
-            service.add_lag(context, &mut groups).await?;
+            service.add_lag(context, &mut groups).await;
+            warn(groups.iter().find_map(|it| it.unknown.as_ref()).map(lag_is_unknown));
             let rows = groups.iter().map(|it| {
                 let [lag, age, loss, lost] = backlog::cells(it.lag.flatten(), it.backlog.flatten());
                 [it.name.clone(), it.state.clone(), it.r#type.clone(), lag, age, loss, lost]
@@ -122,6 +123,7 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
                 let offsets = count(group.omitted_offsets, "offset");
                 format!("this leaves out {offsets} of topics that this user may not describe")
             }));
+            warn(group.unknown.as_ref().map(lag_is_unknown));
             output.print(&group, || to_text(&group))
         }
         GroupCommand::Config { name, changes } => {
@@ -155,6 +157,10 @@ async fn reset_offsets(session: &Session, args: ResetArgs) -> Result<(), Failure
         (heading, "offset"),
     ];
     session.output.print(&reset, || columns(&reset.offsets, shown))
+}
+
+fn lag_is_unknown(reason: impl std::fmt::Display) -> String {
+    format!("lag is unknown: {reason}")
 }
 
 fn to_text(group: &GroupDescription) -> String {

@@ -2,12 +2,10 @@
 
 mod not_ready;
 mod reset;
-mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use tokio::task::JoinSet;
@@ -15,13 +13,12 @@ use tokio::task::JoinSet;
 use self::not_ready::NotReady;
 pub use self::reset::OffsetReset;
 pub use self::reset::{ResetRequest, ResetTarget};
-use self::unread::{share_lags, with_siblings};
 use super::preflight::after_deleting;
 use super::{ClusterService, Result, refused};
 use crate::broker::usage::backlog::Backlog;
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, ClusterView, OffsetQuery};
-use crate::coordinator::group::positions::lag_behind;
+use crate::coordinator::group::positions::{lag_behind, total_lag};
 use crate::protocol::ErrorCode;
 use crate::service::hidden_offsets::CountHiddenOffsets;
 use crate::service::usage::lag::ReportLag;
@@ -32,8 +29,6 @@ use crate::types::{Offset, TopicPartition};
 
 /// The most topics whose end offsets are requested concurrently.
 const TOPICS_IN_FLIGHT_MAX: usize = 32;
-/// The most groups whose offsets are requested concurrently. Each request has its own connection.
-const GROUPS_IN_FLIGHT_MAX: usize = 8;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct GroupSummary {
@@ -47,6 +42,9 @@ pub struct GroupSummary {
     /// The worst backlog of its partitions. Present only with `lag=true`, and null if it is unknown or there is no offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog: Option<Option<Backlog>>,
+    /// Why the lag and the backlog are null. Present only if the group's coordinator may not have reported them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -63,10 +61,13 @@ pub struct GroupDescription {
     /// The number of offsets that are omitted because the caller may not describe their topics.
     pub omitted_offsets: usize,
     /// The total lag over the partitions with a committed offset or, for a share group, over all partitions. Null if
-    /// there is no such partition, if a leader does not answer, or if offsets are omitted.
+    /// there is no such partition, if the coordinator or a leader does not answer, or if offsets are omitted.
     pub lag: Option<i64>,
     /// The worst backlog of the partitions. Null if one is unknown, if there is no offset, or if offsets are omitted.
     pub backlog: Option<Backlog>,
+    /// Why all lags and backlogs are null. Present only if the group's coordinator may not have reported them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<String>,
 }
 
 impl GroupDescription {
@@ -122,6 +123,7 @@ impl ClusterService {
             protocol_type: group.protocol_type.to_string(),
             lag: None,
             backlog: None,
+            unknown: None,
         });
         Ok(summaries.collect())
     }
@@ -142,67 +144,15 @@ impl ClusterService {
     }
 
     /// Fills in the total lag and the backlog, where the caller may describe all topics of the group.
-    pub async fn add_lag(
-        &self,
-        context: &RequestContext,
-        groups: &mut [GroupSummary],
-    ) -> Result<()> {
+    pub async fn add_lag(&self, context: &RequestContext, groups: &mut [GroupSummary]) {
         let names = Some(groups.iter().map(|it| it.name.clone()).collect());
         let lags =
             Box::pin(self.lags(context, ReportLag { groups: names, ..ReportLag::default() })).await;
-        for group in groups.iter_mut() {
+        for group in groups {
             let (lag, backlog) = lags.total(&group.name);
             (group.lag, group.backlog) = (Some(lag), Some(backlog));
+            group.unknown = lags.gap_of(&group.name);
         }
-        let mut rest = Vec::from_iter(
-            groups.iter_mut().filter(|it| !lags.is_complete || is_share(&it.r#type)),
-        );
-        if rest.is_empty() { Ok(()) } else { self.ask_for_lag(context, &mut rest).await }
-    }
-
-    /// Fills in the total lag with two requests for each group. This also works for share groups.
-    async fn ask_for_lag(
-        &self,
-        context: &RequestContext,
-        groups: &mut [&mut GroupSummary],
-    ) -> Result<()> {
-        let admin = self.source.admin().await?;
-        let fetch = |name: String, is_share: bool| async move {
-            if is_share || !self.may_describe(context, Resource::Group(&name)) {
-                return Ok(BTreeMap::new());
-            }
-            let mut committed = match admin.group_offsets(&name).await {
-                Err(error) if error.is_access_denied() => return Ok(BTreeMap::new()),
-                committed => committed?,
-            };
-            if self.omit_hidden(context, admin, &name, &mut committed).await? > 0 {
-                committed.clear();
-            }
-            Result::<_>::Ok(committed)
-        };
-        let fetches: Vec<_> =
-            groups.iter().map(|group| fetch(group.name.clone(), is_share(&group.r#type))).collect();
-        let committed: Vec<_> =
-            stream::iter(fetches).buffered(GROUPS_IN_FLIGHT_MAX).try_collect().await?;
-        let consumed = committed.iter().flat_map(BTreeMap::keys).cloned().collect();
-        let cluster = admin.describe_cluster().await?;
-        let ends = end_offsets(admin, &cluster, &consumed).await;
-        for (group, committed) in groups.iter_mut().zip(&committed) {
-            group.lag = Some(total_lag(committed, &ends));
-            if is_share(&group.r#type) && self.may_describe(context, Resource::Group(&group.name)) {
-                // It leaves out records after the start offset that are finished, so the coordinator is asked.
-                let mut progress = match admin.share_partitions(&group.name).await {
-                    Err(error) if error.is_access_denied() => continue,
-                    progress => progress?,
-                };
-                if self.omit_hidden(context, admin, &group.name, &mut progress).await? == 0 {
-                    let partitions = with_siblings(&cluster, progress.keys());
-                    let lags = share_lags(admin, &group.name, &progress, &partitions).await?;
-                    group.lag = Some(sum(lags.into_values()));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Describes a group's members, committed offsets and lag, limited to the topics that the caller may describe.
@@ -214,47 +164,51 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Group(name)).await?;
         let mut group = admin.describe_group(name).await?;
         let not_ready = NotReady::of(admin, name, &group).await;
-        let (mut committed, shared) = if is_share(group.kind) {
-            let shared = admin.share_partitions(name).await?;
-            (shared.iter().map(|(id, it)| (id.clone(), it.start_offset)).collect(), Some(shared))
+        let is_share = is_share(group.kind);
+        let mut committed = if is_share {
+            admin.share_partitions(name).await?
         } else {
-            (admin.group_offsets(name).await?, None)
+            admin.group_offsets(name).await?
         };
         let is_visible =
             |id: &TopicPartition| self.may_describe(context, Resource::Topic(&id.topic));
         let omitted_offsets = self.omit_hidden(context, admin, name, &mut committed).await?;
-        let cluster = admin.describe_cluster().await?;
-        let mut consumed = with_siblings(&cluster, committed.keys());
-        for member in &mut group.members {
-            member.assigned.retain(is_visible);
-            consumed.extend(member.assigned.iter().cloned());
-        }
         // Before the end offsets, so that the lag includes all that is lost.
         let call = ReportLag {
             groups: Some([name.to_owned()].into()),
             topic: None,
             with_partitions: true,
         };
-        let (lags, mut backlogs) = (Box::pin(self.lags(context, call)).await, BTreeMap::new());
+        let (lags, mut reported) = (Box::pin(self.lags(context, call)).await, BTreeMap::new());
         for row in lags.of_group(name) {
-            backlogs.extend(row.partitions.iter().map(|&(partition, _, it)| {
-                (TopicPartition { topic: row.topic.clone(), partition }, it)
+            reported.extend(row.partitions.iter().map(|&(partition, position, backlog)| {
+                (TopicPartition { topic: row.topic.clone(), partition }, (position, backlog))
             }));
         }
+        let cluster = admin.describe_cluster().await?;
+        let mut consumed = with_siblings(&cluster, committed.keys().chain(reported.keys()));
+        for member in &mut group.members {
+            member.assigned.retain(is_visible);
+            consumed.extend(member.assigned.iter().cloned());
+        }
+        if is_share {
+            committed.retain(|_, start_offset| *start_offset >= 0);
+        } else {
+            // The group may have committed again, and a row's offset must be the one that its lag refers to.
+            committed.extend(reported.iter().map(|(id, it)| (id.clone(), it.0)));
+        }
         let ends = end_offsets(admin, &cluster, &consumed).await;
-        let shared = match shared {
-            Some(progress) => {
-                committed.retain(|_, start_offset| *start_offset >= 0);
-                Some(share_lags(admin, name, &progress, &consumed).await?)
-            }
-            None => None,
-        };
-        let offsets = consumed.into_iter().map(|id| {
+        let offsets = Vec::from_iter(consumed.into_iter().map(|id| {
             let (offset, end) = (committed.get(&id).copied(), ends.get(&id).copied());
-            let lag = shared.as_ref().map_or_else(|| lag(offset, end), |it| *it.get(&id)?);
-            let backlog = backlogs.get(&id).copied().flatten();
+            let (position, backlog) = reported.get(&id).copied().unzip();
+            let lag = end.zip(position).map(|(end, position)| lag_behind(end, position));
+            let backlog = backlog.flatten();
             PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag, backlog }
-        });
+        }));
+        // A share group's configs say where it starts in a partition without an offset. A consumer group's clients decide
+        // that, so it has no lag there. To them, a negative offset means "no offset".
+        let counted = offsets.iter().filter(|it| is_share || it.offset >= Some(0));
+        let lag = total_lag(counted.map(|it| it.lag)).filter(|_| omitted_offsets == 0);
         let members = group.members.into_iter().map(|member| Member {
             id: member.id,
             instance: member.instance_id,
@@ -269,14 +223,11 @@ impl ClusterService {
             not_ready,
             protocol: group.assignor,
             members: members.collect(),
-            offsets: offsets.collect(),
+            offsets,
             omitted_offsets,
+            lag,
             backlog: lags.total(name).1,
-            lag: match &shared {
-                _ if omitted_offsets > 0 => None,
-                Some(shared) => sum(shared.values().copied()),
-                None => total_lag(&committed, &ends),
-            },
+            unknown: lags.gap_of(name),
         })
     }
 
@@ -309,24 +260,18 @@ impl ClusterService {
     }
 }
 
-/// The total lag over the partitions that have a committed offset. `None` if none has one, or if the end
-/// offset of one is unknown.
-fn total_lag(
-    committed: &BTreeMap<TopicPartition, Offset>,
-    ends: &BTreeMap<TopicPartition, Offset>,
-) -> Option<i64> {
-    let committed = committed.iter().filter(|(_, offset)| **offset >= 0);
-    sum(committed.map(|(id, offset)| lag(Some(*offset), ends.get(id).copied())))
-}
-
-fn sum(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
-    lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
-}
-
-/// The lag in one partition, never negative. `None` if either offset is unknown; a negative committed offset means "no
-/// offset", as it does to consumers.
-fn lag(committed: Option<Offset>, end: Option<Offset>) -> Option<i64> {
-    Some(lag_behind(end?, committed.filter(|offset| *offset >= 0)?))
+/// Returns `partitions` together with all other partitions of their topics.
+fn with_siblings<'a>(
+    cluster: &ClusterView,
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+) -> BTreeSet<TopicPartition> {
+    let mut all: BTreeSet<_> = partitions.cloned().collect();
+    let topics: BTreeSet<_> = all.iter().map(|id| id.topic.clone()).collect();
+    for topic in topics {
+        let numbers = (0..).take_while(|number| cluster.partition(&topic, *number).is_some());
+        all.extend(numbers.map(|partition| TopicPartition { topic: topic.clone(), partition }));
+    }
+    all
 }
 
 /// The high watermarks of those partitions whose leaders answer.
@@ -367,32 +312,4 @@ async fn end_offsets(
 
 fn partition_names<S: Serializer>(ids: &[TopicPartition], to: S) -> Result<S::Ok, S::Error> {
     to.collect_seq(ids.iter().map(ToString::to_string))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lag_is_defined_for_any_committed_offset() {
-        for (committed, expected) in
-            [(4, Some(6)), (10, Some(0)), (i64::MAX, Some(0)), (-1, None), (i64::MIN, None)]
-        {
-            assert_eq!(lag(Some(committed), Some(10)), expected, "{committed}");
-        }
-        assert_eq!((lag(None, Some(1)), lag(Some(1), None)), (None, None));
-    }
-
-    #[test]
-    fn a_total_is_never_a_partial_sum() {
-        let of = |offsets: &[Offset]| -> BTreeMap<_, _> {
-            let id = |partition| TopicPartition { topic: "t".into(), partition };
-            (0..).map(id).zip(offsets.iter().copied()).collect()
-        };
-        let ends = of(&[10, 20]);
-        assert_eq!(total_lag(&of(&[4, 15]), &ends), Some(11));
-        assert_eq!(total_lag(&of(&[4, -1]), &ends), Some(6));
-        assert_eq!(total_lag(&of(&[4, 15, 0]), &ends), None);
-        assert_eq!(total_lag(&of(&[]), &ends), None);
-    }
 }

@@ -10,41 +10,30 @@ use crate::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     DescribeShareGroupOffsetsRequest, ShareOffsetsQuery,
 };
-use crate::types::gather::Gather;
 use crate::types::{Offset, TopicPartition};
 
 pub fn is_share(group_type: &str) -> bool {
     group_type.eq_ignore_ascii_case(SHARE)
 }
 
-/// The progress of a share group in one partition.
-#[derive(Debug, Clone, Copy)]
-pub struct ShareProgress {
-    /// The share-partition start offset. Negative until the group's first fetch.
-    pub start_offset: Offset,
-    /// The number of offsets from the start offset on that still need delivery. `None` if the
-    /// leader does not answer.
-    pub lag: Option<i64>,
-}
-
 #[doc(hidden)]
 impl Admin {
-    /// Returns the progress of a share group in each partition that has a start offset.
+    /// Returns the start offset of a share group in each partition that has one.
     pub async fn share_progress(
         &self,
         group: &str,
-    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
         let mut all = self.share_partitions(group).await?;
-        all.retain(|_, it| it.start_offset >= 0);
+        all.retain(|_, it| *it >= 0);
         Ok(all)
     }
 
-    /// Returns the progress of a share group in every partition for which it has state, even
-    /// without a start offset.
+    /// Returns the start offset of a share group in every partition for which it has state. It is
+    /// negative until the group's first fetch.
     pub async fn share_partitions(
         &self,
         group: &str,
-    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
         let groups = vec![ShareOffsetsQuery { group_id: group.to_owned().into(), topics: None }];
         let request = DescribeShareGroupOffsetsRequest { groups };
         let described = self.ask_group(group, 1, &request, |it| {
@@ -57,13 +46,7 @@ impl Admin {
                     topic: topic.topic_name.as_str().into(),
                     partition: row.partition_index,
                 };
-                all.insert(
-                    id,
-                    ShareProgress {
-                        start_offset: row.start_offset,
-                        lag: (row.lag >= 0).then_some(row.lag),
-                    },
-                );
+                all.insert(id, row.start_offset);
             }
         }
         Ok(all)
@@ -75,15 +58,7 @@ impl Admin {
         group: &str,
         is_share: bool,
     ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
-        if !is_share {
-            return self.group_offsets(group).await;
-        }
-        Ok(self
-            .share_progress(group)
-            .await?
-            .into_iter()
-            .map(|(id, it)| (id, it.start_offset))
-            .gather())
+        if is_share { self.share_progress(group).await } else { self.group_offsets(group).await }
     }
 
     /// Like [`Admin::commit_group_offsets`], but sets the start offsets if `is_share`. Offset metadata is

@@ -92,13 +92,16 @@ impl ClusterService {
                 let call =
                     ReportLag { topic: Some(topic.summary.name.clone()), ..ReportLag::default() };
                 let (mut consumers, lags) = join(
-                    self.consumers(context, &mut survey, topic),
+                    self.consumers(context, &mut survey, &topic.summary.name),
                     self.lags_from(context, &mut second, call),
                 )
                 .await;
                 for group in &mut consumers.groups {
-                    group.backlog = lags.of_group(&group.name).next().and_then(|it| it.backlog);
+                    if let Some(row) = lags.of_group(&group.name).next() {
+                        (group.lag, group.backlog) = (row.lag, row.backlog);
+                    }
                 }
+                consumers.unknown = consumers.unknown.or(lags.gap);
                 (topic.consumers, topic.summary.last_use) =
                     (Some(consumers), uses.remove(&topic.summary.id));
             }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{TIMEOUT, listed, within};
 use crate::ClusterService;
 use crate::contents::Survey;
+use crate::coordinator::group::positions::lag_behind;
 use crate::metadata::security::ResourceType;
 use crate::security::acl::Access;
 use crate::service::inventory::{TopicLastUse, TopicUser};
@@ -67,7 +68,7 @@ pub(crate) fn unread_by(
     let groups = lags.rows().filter(|it| &*it.topic == topic).filter_map(|row| {
         let behind = row.partitions.iter().filter(|it| it.2.is_none_or(|it| it.has_unread));
         let unread = behind.filter_map(|&(partition, offset, _)| {
-            doomed(partition).map(|(start, end)| (end - offset.max(start)).max(0))
+            doomed(partition).map(|(start, end)| lag_behind(end, offset.max(start)))
         });
         let unread = usize::try_from(unread.sum::<i64>()).ok().filter(|it| *it > 0)?;
         Some(format!("{} (up to {})", row.group, count(unread, "record")))
@@ -75,8 +76,8 @@ pub(crate) fn unread_by(
     let groups = Vec::from_iter(groups);
     let named = (!groups.is_empty())
         .then(|| format!("these groups have not read them: {}", listed(groups, ", ")));
-    let gap = (!lags.is_complete)
-        .then(|| "not all groups could be checked for unread records".to_owned());
+    let gap =
+        lags.gap.is_some().then(|| "not all groups could be checked for unread records".to_owned());
     named.into_iter().chain(gap).reduce(|named, gap| format!("{named}; {gap}"))
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::ClusterService;
 use crate::broker::usage::backlog::Backlog;
 use crate::contents::Survey;
+use crate::coordinator::group::positions::total_lag;
 use crate::service::inventory::{TopicLag, TopicSummary};
 use crate::service::usage::lag::{LagRow, ReportLag};
 use crate::service::{RequestContext, Resource};
@@ -19,8 +20,8 @@ pub(crate) struct Lags {
     by_group: BTreeMap<Arc<str>, Vec<LagRow>>,
     /// The groups that also have offsets in topics that the caller may not describe.
     partly_hidden: BTreeSet<Arc<str>>,
-    /// True if every coordinator has answered, so that a group without rows has no offsets.
-    pub(crate) is_complete: bool,
+    /// Why groups may be missing. `None` if every coordinator has answered, so that a group without rows has no offsets.
+    pub(crate) gap: Option<String>,
 }
 
 impl Lags {
@@ -32,13 +33,18 @@ impl Lags {
         self.by_group.get(group).into_iter().flatten()
     }
 
+    /// Why the group may have offsets although it has no rows. A report has all rows of a group, or none.
+    pub(crate) fn gap_of(&self, group: &str) -> Option<String> {
+        self.gap.clone().filter(|_| !self.by_group.contains_key(group))
+    }
+
     /// The group's total lag and worst backlog. Each is `None` unless it covers all its topics.
     pub(crate) fn total(&self, group: &str) -> (Option<i64>, Option<Backlog>) {
-        if self.partly_hidden.contains(group) || !self.by_group.contains_key(group) {
+        if self.partly_hidden.contains(group) {
             return (None, None);
         }
         (
-            self.of_group(group).map(|it| it.lag).sum(),
+            total_lag(self.of_group(group).map(|it| it.lag)),
             Backlog::worst(self.of_group(group).map(|it| it.backlog)),
         )
     }
@@ -63,7 +69,8 @@ impl ClusterService {
         let shard_count = reports.values().map(|it| it.shard_count).max();
         let is_complete =
             shard_count.is_some_and(|count| (0..count).all(|it| covered.contains(&it)));
-        let mut lags = Lags { is_complete, ..Lags::default() };
+        let gap = (!is_complete).then(|| survey.explain("not every group coordinator reported"));
+        let mut lags = Lags { gap, ..Lags::default() };
         for report in reports.into_values() {
             // While a coordinator moves, two brokers can report a group.
             let mut by_group = BTreeMap::<_, Vec<_>>::new();
@@ -98,7 +105,7 @@ impl ClusterService {
                 unread: unread.into_iter().flatten().max(),
                 backlog: Backlog::worst(rows.iter().map(|it| it.backlog)),
             };
-            topic.lag = Some(if lags.is_complete { lag } else { TopicLag::default() });
+            topic.lag = Some(if lags.gap.is_none() { lag } else { TopicLag::default() });
         }
     }
 }

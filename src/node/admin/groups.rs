@@ -84,7 +84,7 @@ pub(super) async fn list(
     groups.sort_by(|left, right| left.name.cmp(&right.name));
     let Json(mut list) = GroupList::page(groups, &page);
     if lag {
-        call.cluster.add_lag(&call.context, &mut list.groups).await?;
+        call.cluster.add_lag(&call.context, &mut list.groups).await;
     }
     Ok(Json(list))
 }

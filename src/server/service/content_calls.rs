@@ -2,7 +2,7 @@
 //! `cluster::contents` combines the brokers' answers.
 //!
 //! Invariant: only `ReportGroups` waits for other nodes, and only briefly: for the writes of this broker's group
-//! coordinators to commit, and for the leaders of partitions that a share group has never fetched.
+//! coordinators to commit, and in `usage::bridge_8`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::AclOperation::Describe;
 use super::envelope::ClientCall;
+use super::usage::bridge_8;
 use super::{BrokerService, RequestContext, Resource};
 use crate::broker::contents::{DiskReport, TopicReport};
 use crate::controller::Refusal;
@@ -24,9 +25,6 @@ use crate::types::gather::Gather;
 use crate::types::{ClusterId, NodeId, Offset, TopicId};
 
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a group report waits for partition leaders, in addition to `COORDINATOR_TIMEOUT`. Together they must be
-/// shorter than the caller's timeout.
-const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A broker's report, with the identity of the broker that sent it, because an advertised address can lead to a different
 /// broker.
@@ -85,7 +83,7 @@ impl ClientCall for ReportTopics {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReportGroups {
     pub topic: String,
-    /// The high watermark of each partition, where it is known.
+    /// The high watermark of each partition, where it is known. Only release 0.4.0 sends any.
     pub ends: Vec<Option<Offset>>,
 }
 
@@ -102,13 +100,8 @@ pub struct GroupReport {
     pub name: String,
     pub kind: String,
     pub state: String,
+    /// `None` unless the call has `ends`. `ReportLag` measures lag.
     pub lag: Option<i64>,
-}
-
-impl ReportGroups {
-    fn end_of(&self, partition: i32) -> Option<Offset> {
-        *self.ends.get(usize::try_from(partition).ok()?)?
-    }
 }
 
 impl Message for ReportGroups {
@@ -162,13 +155,7 @@ impl ClientCall for ReportGroups {
                 }
             }
         }
-        let mut silent = BTreeSet::new();
-        let located = service.broker.locate_starts(&mut positions, &mut silent);
-        // The lag of a group with a start that is still unknown stays unknown.
-        let _ = timeout_at(deadline + LEADERS_TIMEOUT, located).await;
-        for (group, positions) in report.groups.iter_mut().zip(positions) {
-            group.lag = positions.lag(|partition| self.end_of(partition));
-        }
+        bridge_8::add_lag(service, &self.ends, &mut report.groups, positions, deadline).await;
         Ok(BrokerAnswer::new(service, report))
     }
 }

@@ -55,7 +55,6 @@ pub mod search;
 mod security;
 pub(crate) mod share_fetch;
 mod share_groups;
-pub mod share_lag;
 mod sizes;
 mod standard_authorizer;
 mod status;

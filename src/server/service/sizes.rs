@@ -3,7 +3,7 @@
 
 use super::content_calls::{ReportGroups, ReportTopics};
 use super::link_calls::DescribeLinks;
-use super::share_lag::MeasureShareLag;
+use super::usage::bridge_8::MeasureShareLag;
 use super::{BrokerService, Service};
 use crate::broker::Quotas;
 use crate::protocol::envelope::{Message, Sealed};

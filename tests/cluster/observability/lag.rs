@@ -1,10 +1,14 @@
 //! Tests the lag of partitions in which a group has no offset yet, everywhere that lag is reported.
 
 use kontiki::client::{ProducerConfig, Record};
+use kontiki_cluster::ClusterService;
+use kontiki_protocol::protocol::envelope::Sealed;
 use kontiki_protocol::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     DescribeShareGroupOffsetsRequest, ShareGroupHeartbeatRequest, ShareOffsetsQuery,
 };
+use kontiki_server::service::content_calls::{BrokerAnswer, GroupsReport, ReportGroups};
+use kontiki_server::service::usage::bridge_8::{MeasureShareLag, ShareLags};
 use serde_json::{Value, json};
 
 use super::metrics::becomes;
@@ -90,6 +94,23 @@ async fn lag_covers_partitions_that_a_group_never_fetched() {
         .await;
     }
 
+    // Nodes of release 0.4.0 ask with these two calls.
+    let admin = client.admin();
+    for (group, _, lags) in GROUPS {
+        let call = MeasureShareLag { group: group.to_owned() };
+        let measured: ShareLags = admin.call_enveloped(&call).await.unwrap();
+        assert_eq!(measured, ShareLags::from([("t".to_owned(), (0..).zip(lags).collect())]));
+    }
+    let ends = [3, 20, 30, 7].map(Some).into();
+    let (call, mut lags) = (Sealed::new(&ReportGroups { topic: "t".into(), ends }), Vec::new());
+    for address in cluster.bootstrap() {
+        let address = address.parse().unwrap();
+        let answer = admin.call_enveloped_at::<BrokerAnswer<GroupsReport>>(&address, &call).await;
+        lags.extend(answer.unwrap().unwrap().report.groups.into_iter().map(|it| (it.name, it.lag)));
+    }
+    lags.sort();
+    assert_eq!(Vec::from_iter(lags.into_iter().map(|it| it.1)), [3, 54, 21, 9].map(Some));
+
     // As in Kafka, its protocol tells neither a start offset nor a lag before the first fetch.
     let groups = vec![ShareOffsetsQuery { group_id: "earliest".into(), topics: None }];
     let request = DescribeShareGroupOffsetsRequest { groups };
@@ -110,5 +131,28 @@ async fn lag_covers_partitions_that_a_group_never_fetched() {
     cluster.kill(3);
     let has_no_total = |it: &Value| it["offsets"][1]["lag"] == 20 && it["lag"].is_null();
     wait_for(&cluster, "group describe earliest", has_no_total).await;
+    let totals = json!([3, null, null, null]);
+    wait_for(&cluster, "group list --lag", |it| column(it, "lag") == totals).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_report_lag_is_unknown_and_says_why() {
+    let mut cluster = Cluster::start_with(&[("offsets.topic.num.partitions", "1")]).await;
+    command(&cluster, "topic create t --partitions 1");
+    command(&cluster, "group reset-offsets classic --topic t --to earliest");
+    start_group(&cluster, "share").await;
+    let is_known = |it: &Value| column(it, "lag") == json!([0, 0]);
+    let listed = wait_for(&cluster, "group list --lag", is_known).await;
+    assert_eq!(column(&listed, "unknown"), json!([null, null]));
+
+    let (service, context) = ClusterService::remote(cluster.client().await.admin());
+    let mut groups = service.list_groups(&context).await.unwrap();
+    cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+    service.add_lag(&context, &mut groups).await;
+    assert_eq!(Vec::from_iter(groups.iter().map(|it| it.lag)), [Some(None); 2]);
+    for reason in groups.into_iter().map(|it| it.unknown.unwrap()) {
+        assert!(reason.starts_with("not every group coordinator reported; "), "{reason}");
+    }
     cluster.finish();
 }

@@ -1,7 +1,7 @@
 //! Consumer lag of the groups that this broker coordinates: high watermarks minus committed offsets, summed by topic.
 //!
-//! High watermarks come from the partition leaders, by `ClientListOffsets` between nodes. So does a share group's start
-//! offset in a partition that it never fetched. If the leader's release cannot answer, the lag counts as unavailable.
+//! High watermarks come from the partition leaders, with the backlogs. A share group's start in a partition that it never
+//! fetched comes from them by `ClientListOffsets` between nodes. If a leader does not answer, the lag is unavailable.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -43,9 +43,6 @@ struct Lags {
     unavailable: usize,
 }
 
-/// The high watermarks requested during one lag measurement; `None` where no leader answered.
-type Ends = HashMap<TopicIdPartition, Option<Offset>>;
-
 impl GroupLag {
     /// Samples the lag every `interval`, and more often while metrics are scraped.
     pub(in crate::broker) async fn keep(
@@ -80,12 +77,15 @@ impl GroupLag {
 }
 
 impl Lags {
-    /// Adds the lags of one coordinator shard, keeping the `series_max` highest. A topic is left out if a partition's high
-    /// watermark is unknown, because the partial sum would look like progress.
-    fn add(&mut self, shard: Vec<Positions>, ends: &Ends, series_max: usize) {
+    /// Adds the lags of one coordinator shard, keeping the `series_max` highest.
+    fn add(
+        &mut self,
+        shard: Vec<Positions>,
+        lag_of: impl Fn(&Positions) -> Option<i64>,
+        series_max: usize,
+    ) {
         for it in shard {
-            let topic_id = it.topic_id;
-            match it.lag(|partition| *ends.get(&TopicIdPartition { topic_id, partition })?) {
+            match lag_of(&it) {
                 Some(lag) => self.highest.push((Reverse(lag), it.group, it.topic)),
                 None => self.unavailable += 1,
             }
@@ -100,7 +100,7 @@ impl Broker {
     /// Measures the lag of the groups that this broker coordinates. Reads one shard at a time, to bound the
     /// offsets copied in memory.
     async fn measure_lag(&self, series_max: usize, risks: &GroupRisks) -> Lags {
-        let (mut lags, mut ends, mut silent) = (Lags::default(), Ends::new(), BTreeSet::new());
+        let (mut lags, mut silent) = (Lags::default(), BTreeSet::new());
         let (shards, mut backlogs) = (&self.coordinators.groups, Backlogs::default());
         for number in shards.led() {
             let read = shards.read_on(Some(number), |it, context| it.positions(context.image));
@@ -109,13 +109,9 @@ impl Broker {
                 continue;
             };
             self.locate_starts(&mut shard, &mut silent).await;
-            self.sample_risks(risks, number, &shard, &mut backlogs).await;
-            let partitions = shard.iter().flat_map(|Positions { topic_id, offsets, .. }| {
-                let topic_id = *topic_id;
-                offsets.iter().map(move |&(partition, _)| TopicIdPartition { topic_id, partition })
-            });
-            self.complete_ends(&mut ends, partitions.collect(), &mut silent).await;
-            lags.add(shard, &ends, series_max);
+            self.measure_backlogs(&shard, &mut backlogs).await;
+            self.sample_risks(risks, number, &shard, &backlogs).await;
+            lags.add(shard, |it| backlogs.lag(it), series_max);
         }
         lags
     }
@@ -123,29 +119,13 @@ impl Broker {
     /// The high watermarks of these partitions, from their leaders. Those without an answer are left out.
     pub async fn high_watermarks_of(
         &self,
-        partitions: Vec<TopicIdPartition>,
+        mut partitions: Vec<TopicIdPartition>,
     ) -> HashMap<TopicIdPartition, Offset> {
-        let mut ends = Ends::new();
-        self.complete_ends(&mut ends, partitions, &mut BTreeSet::new()).await;
-        ends.into_iter().filter_map(|(id, end)| Some((id, end?))).collect()
-    }
-
-    /// Fetches the high watermarks of the `partitions` that are not in `ends` yet, and adds them to `ends`.
-    async fn complete_ends(
-        &self,
-        ends: &mut Ends,
-        partitions: Vec<TopicIdPartition>,
-        silent: &mut BTreeSet<NodeId>,
-    ) {
-        let mut questions = Vec::new();
-        for id in partitions {
-            ends.entry(id).or_insert_with(|| {
-                questions.push((id, OffsetQuery::Latest));
-                None
-            });
-        }
-        let answers = self.offsets_at_leaders(&questions, silent).await;
-        ends.extend(questions.into_iter().map(|(id, _)| id).zip(answers));
+        partitions.sort_unstable();
+        partitions.dedup();
+        let questions = Vec::from_iter(partitions.iter().map(|id| (*id, OffsetQuery::Latest)));
+        let ends = self.offsets_at_leaders(&questions, &mut BTreeSet::new()).await;
+        partitions.into_iter().zip(ends).filter_map(|(id, end)| Some((id, end?))).collect()
     }
 
     /// Asks the partition leaders for offsets, and returns one result per question. A leader that does not answer is added
@@ -225,8 +205,8 @@ mod tests {
     #[test]
     fn the_highest_complete_sums_are_kept() {
         let topic_id = Uuid([1; 16]);
-        let id = |partition| TopicIdPartition { topic_id, partition };
-        let ends = Ends::from([(id(0), Some(100)), (id(1), Some(50)), (id(2), None)]);
+        let ends = BTreeMap::from([(0, 100), (1, 50)]);
+        let lag = |it: &Positions| it.lag(|(partition, _)| ends.get(&partition).copied());
         let of = |group: &str, offsets: &[(i32, Offset)]| Positions {
             group: group.into(),
             topic: "t".into(),
@@ -235,10 +215,10 @@ mod tests {
             unstarted: Vec::new(),
         };
         let mut lags = Lags::default();
-        lags.add(vec![of("done", &[(0, 100)]), of("ahead", &[(0, 90), (1, 70)])], &ends, 2);
-        lags.add(vec![of("slow", &[(0, 1), (1, 2)]), of("offline", &[(0, 0), (2, 0)])], &ends, 2);
+        lags.add(vec![of("done", &[(0, 100)]), of("ahead", &[(0, 90), (1, 70)])], lag, 2);
+        lags.add(vec![of("slow", &[(0, 1), (1, 2)]), of("offline", &[(0, 0), (2, 0)])], lag, 2);
         let unstarted = vec![(1, Unstarted::AtReset)];
-        lags.add(vec![Positions { unstarted, ..of("unlocated", &[(0, 0)]) }], &ends, 2);
+        lags.add(vec![Positions { unstarted, ..of("unlocated", &[(0, 0)]) }], lag, 2);
         let row = |lag, group: &str| (Reverse(lag), group.into(), "t".into());
         let highest = vec![row(147, "slow"), row(10, "ahead")];
         assert_eq!(lags, Lags { highest, over_limit: 1, unavailable: 2 });

@@ -170,6 +170,11 @@ impl Backlogs {
             .copied()
     }
 
+    /// The lag of a group in one topic. `None` unless it is known in every partition.
+    pub fn lag(&self, positions: &Positions) -> Option<i64> {
+        positions.lag(|it| Some(self.at(positions, it)?.0))
+    }
+
     /// The backlog of a group in one topic. `None` unless it is known in every partition.
     pub fn of(&self, positions: &Positions) -> Option<Backlog> {
         let all = positions.offsets.iter().map(|it| Some(self.at(positions, *it)?.1));
@@ -263,7 +268,9 @@ mod tests {
     use super::*;
     use crate::broker::partition::unread::FirstBatch;
     use crate::codec::testing::Golden;
+    use crate::coordinator::group::positions::Unstarted;
     use crate::metadata::config::CleanupPolicy;
+    use crate::types::Uuid;
 
     /// The backlog of 100 unread bytes of that age.
     fn backlog(age_ms: i64, policy: &str, retention_ms: i64, retention_bytes: i64) -> Backlog {
@@ -316,6 +323,24 @@ mod tests {
             Some(Backlog { lost: 2, ..ageless })
         );
         assert_eq!((Backlog::worst([Some(young), None]), Backlog::worst([])), (None, None));
+    }
+
+    #[test]
+    fn a_lag_needs_a_position_and_an_answer_in_every_partition() {
+        let topic_id = Uuid([1; 16]);
+        let answer = |partition, offset, end| {
+            ((TopicIdPartition { topic_id, partition }, offset), (end, Backlog::NONE))
+        };
+        let answers = [answer(0, 90, 100), answer(1, 2, 50), answer(1, 70, 50)].into();
+        let backlogs = Backlogs { answers, ..Backlogs::default() };
+        let lag = |offsets: &[(i32, Offset)], unstarted| {
+            let (group, topic, offsets) = ("g".into(), "t".into(), offsets.to_vec());
+            backlogs.lag(&Positions { group, topic, topic_id, offsets, unstarted })
+        };
+        assert_eq!(lag(&[(0, 90), (1, 2)], vec![]), Some(58));
+        assert_eq!(lag(&[(0, 90), (1, 70)], vec![]), Some(10));
+        assert_eq!(lag(&[(0, 90), (2, 0)], vec![]), None);
+        assert_eq!(lag(&[(0, 90)], vec![(1, Unstarted::AtReset)]), None);
     }
 
     #[test]

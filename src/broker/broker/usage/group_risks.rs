@@ -158,15 +158,14 @@ impl GroupRisks {
 }
 
 impl Broker {
-    /// Measures the backlogs at `positions`, which are all those of one shard, and stores them in `risks`.
+    /// Stores in `risks` the backlogs at `positions`, which are all those of one shard.
     pub(in crate::broker) async fn sample_risks(
         &self,
         risks: &GroupRisks,
         shard: i32,
         positions: &[Positions],
-        backlogs: &mut Backlogs,
+        backlogs: &Backlogs,
     ) {
-        self.measure_backlogs(positions, backlogs).await;
         let mut found = Vec::from_iter(positions.iter().map(|it| backlogs.of(it)));
         if found.iter().flatten().any(|it| it.lost > 0) {
             // A group may have committed and then trimmed its topic since its offsets were read, as Kafka Streams does.

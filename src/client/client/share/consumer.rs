@@ -178,7 +178,7 @@ impl ShareConsumer {
         let progress = self.client.admin().share_progress(&self.membership.identity.group).await?;
         Ok(ends.iter().all(|(&partition, &end)| {
             let id = TopicPartition { topic: self.topic.as_str().into(), partition };
-            progress.get(&id).is_some_and(|it| it.start_offset >= end)
+            progress.get(&id).is_some_and(|start| *start >= end)
         }))
     }
 }

@@ -12,7 +12,8 @@ pub struct Positions {
     pub group: Arc<str>,
     pub topic: Arc<str>,
     pub topic_id: TopicId,
-    /// The committed offsets, as pairs of partition number and offset.
+    /// Pairs of partition number and position: the committed offset or, for a share group, the start offset plus the
+    /// finished records after it.
     pub offsets: Vec<(i32, Offset)>,
     /// For a share group, the partitions that have no start offset yet. Only their leaders know where the group will
     /// start.
@@ -32,14 +33,17 @@ pub fn lag_behind(end: Offset, position: Offset) -> i64 {
     end.saturating_sub(position).max(0)
 }
 
+/// The sum of `lags`. `None` if there is none, or if one is unknown, because a partial sum would look like progress.
+pub fn total_lag(lags: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
+    lags.into_iter().reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
+}
+
 impl Positions {
-    /// The group's total lag in the topic. `None` while the group's offset or the end offset of a partition is unknown,
-    /// because a partial sum would look like progress.
-    pub fn lag(&self, end_of: impl Fn(i32) -> Option<Offset>) -> Option<i64> {
-        let sum = self.offsets.iter().try_fold(0_i64, |sum, &(partition, offset)| {
-            Some(sum.saturating_add(lag_behind(end_of(partition)?, offset)))
-        });
-        sum.filter(|_| self.unstarted.is_empty())
+    /// The group's total lag in the topic. `end_of` gives the high watermark for an entry of `offsets`. `None` while
+    /// the group's offset or the high watermark of a partition is unknown.
+    pub fn lag(&self, end_of: impl Fn((i32, Offset)) -> Option<Offset>) -> Option<i64> {
+        let lags = self.offsets.iter().map(|&it| Some(lag_behind(end_of(it)?, it.1)));
+        total_lag(lags).filter(|_| self.unstarted.is_empty())
     }
 }
 
@@ -71,5 +75,23 @@ impl GroupShard {
             }
         }
         all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_is_never_negative() {
+        assert_eq!([4, 10, 11, Offset::MAX].map(|it| lag_behind(10, it)), [6, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_total_is_never_a_partial_sum() {
+        assert_eq!(total_lag([Some(6), Some(5)]), Some(11));
+        assert_eq!(total_lag([Some(6), Some(i64::MAX)]), Some(i64::MAX));
+        assert_eq!(total_lag([Some(6), None, Some(5)]), None);
+        assert_eq!(total_lag([]), None);
     }
 }

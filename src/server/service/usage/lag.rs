@@ -1,6 +1,6 @@
 //! The native call that asks one broker for the offsets, lag and backlog of the groups that it coordinates.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::types::Offset;
 
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The reply covers only the groups and topics that the caller may describe.
+/// Covers groups of every type. The reply has only the groups and topics that the caller may describe.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ReportLag {
     /// Only these groups.
@@ -48,7 +48,8 @@ pub struct LagRow {
     pub topic: Arc<str>,
     pub lag: Option<i64>,
     pub backlog: Option<Backlog>,
-    /// Each partition's number, the group's offset, and its backlog.
+    /// Each partition's number, the group's position as in [`Positions::offsets`], and its backlog. A share group also
+    /// has a position where it has never fetched, unless finding it needs a leader that does not answer.
     pub partitions: Vec<(i32, Offset, Option<Backlog>)>,
 }
 
@@ -121,15 +122,11 @@ impl ReportLag {
     }
 
     fn row(&self, positions: Positions, backlogs: &Backlogs) -> LagRow {
-        let answer = |it: &(i32, Offset)| Some((it.0, backlogs.at(&positions, *it)?));
-        let answers = BTreeMap::from_iter(positions.offsets.iter().filter_map(answer));
-        let is_located = positions.unstarted.is_empty();
-        let partitions = (positions.offsets.iter()).map(|&(partition, offset)| {
-            (partition, offset, answers.get(&partition).map(|it| it.1))
-        });
+        let partitions = (positions.offsets.iter())
+            .map(|&it| (it.0, it.1, backlogs.at(&positions, it).map(|it| it.1)));
         LagRow {
-            lag: positions.lag(|partition| answers.get(&partition).map(|it| it.0)),
-            backlog: Backlog::worst(partitions.clone().map(|it| it.2)).filter(|_| is_located),
+            lag: backlogs.lag(&positions),
+            backlog: backlogs.of(&positions),
             partitions: if self.with_partitions { partitions.collect() } else { Vec::new() },
             group: positions.group,
             topic: positions.topic,

@@ -1,6 +1,7 @@
 //! Counts requests by client, and reports clients, the use of topics, the backlog of groups and the growth of disks.
 //! `cluster::usage` combines the reports of all brokers.
 
+pub mod bridge_8;
 pub mod calls;
 pub mod clients;
 pub mod lag;

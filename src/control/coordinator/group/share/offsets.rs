@@ -83,11 +83,6 @@ impl ShareGroups {
 }
 
 impl GroupShard {
-    pub fn share_positions(&self, name: &str, image: &MetadataImage) -> Vec<Positions> {
-        let group = self.share.groups.get_key_value(name);
-        group.map(|(name, it)| it.positions(name, image, |_| true)).unwrap_or_default()
-    }
-
     /// The progress of a share group in each partition. As in Kafka, the result is empty for an unknown group.
     pub fn share_progress(&self, name: &str) -> BTreeMap<TopicIdPartition, Progress> {
         let partitions = self.share.groups.get(name).into_iter().flat_map(|it| &it.partitions);

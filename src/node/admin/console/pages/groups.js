@@ -15,7 +15,7 @@ import { backlogColumns, lossNote, unread } from "./backlog.js";
  * @param {Group} group
  */
 export function totalLag({ offsets, omitted_offsets }) {
-  if (offsets.every((it) => it.offset === null && it.lag === null)) return number(null);
+  if (offsets.every((it) => it.lag === null)) return number(null);
   const lag = number(offsets.reduce((sum, it) => sum + (unread(it) ?? 0), 0));
   const isPartial = omitted_offsets > 0 || offsets.some((it) => it.lag === null && it.end !== 0);
   return isPartial ? `at least ${lag}` : lag;
