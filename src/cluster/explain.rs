@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
@@ -13,7 +12,6 @@ use crate::client::{Admin, ReadReplicaRequest};
 use crate::metadata::reasons::ReplicaFault;
 use crate::metadata::{Explanation, PartitionState};
 use crate::protocol::ErrorCode;
-use crate::service::broker_probes::BrokerProbes;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition};
 
@@ -89,15 +87,7 @@ impl ClusterService {
         explanation: &mut Explanation,
     ) -> Result<Vec<Condition>> {
         let view = self.visible_metadata(context).await?;
-        let probes = Box::pin(async {
-            if !self.may_describe(context, Resource::Cluster) {
-                return BrokerProbes::default();
-            }
-            timeout(ANSWER_TIMEOUT, self.source.probe_brokers(&view)).await.unwrap_or_default()
-        });
-        let observed = Box::pin(self.source.observe(context, &view, Some(&explanation.topic)));
-        let (found, probes) = join(observed, probes).await;
-        let found = probes.into_observations().chain(found).collect();
+        let found = Box::pin(self.source.observe(context, &view, Some(&explanation.topic))).await;
         let topic = view.topics.get(&explanation.topic);
         let partition = topic.and_then(|it| super::find_partition(it, explanation.partition).ok());
         Ok(diagnosis::amend(explanation, partition.map_or(&[], |it| &it.elr), found))

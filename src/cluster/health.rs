@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::join;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
@@ -18,7 +18,7 @@ use super::source::Source;
 use super::{ClusterService, Result, quorum};
 use crate::client::ClusterView;
 use crate::controller::{OperationReply, OperationRequest};
-use crate::service::conditions::{Observation, Scope, kinds};
+use crate::service::conditions::{Observation, Scope, is_of_a_call, is_of_a_probe, kinds};
 use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition};
@@ -68,7 +68,7 @@ impl ClusterService {
     /// start-up and while all brokers are down.
     pub async fn health(&self, context: &RequestContext) -> Result<Health> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
-        let (stale, view, mut found) = Box::pin(self.probed_metadata(context)).await?;
+        let (stale, view, mut found) = Box::pin(self.observed_metadata(context)).await?;
         let mut status = self.source.quorum(context).await?;
         // A brief lag is normal. A controller counts as unresponsive if it does not reach this index.
         let index = status.last_log_index;
@@ -106,7 +106,7 @@ impl ClusterService {
             brokers.iter_mut().for_each(BrokerSummary::mark_stale);
             of_quorum.push(Box::pin(quorum::voters_to_start(&status)).await);
             of_quorum.push("the state of brokers and partitions is unknown".to_owned());
-            found.retain(|it| !it.kind.is(&kinds::NOT_CHECKED));
+            found.retain(|it| !is_of_a_call(&it.kind));
         } else {
             found.extend(Box::pin(self.partition_states(context, &view, &hidden, &short)).await);
         }
@@ -134,9 +134,8 @@ impl ClusterService {
         })
     }
 
-    /// Returns a warning if the metadata is stale, the metadata itself, and the observations from the nodes and
-    /// from probing the brokers.
-    async fn probed_metadata(
+    /// Returns a warning if the metadata is stale, the metadata itself, and the observations of the nodes.
+    async fn observed_metadata(
         &self,
         context: &RequestContext,
     ) -> Result<(Option<String>, ClusterView, Vec<Observation>)> {
@@ -149,22 +148,20 @@ impl ClusterService {
             return Ok((stale, view, found));
         }
         // Each of these waits for a broker that does not answer, so they run side by side.
-        let probing = Box::pin(self.source.probe_brokers(&view));
         let comparing = Box::pin(async {
             if view.brokers.len() > 1 { self.authorizers(context).await } else { Vec::new() }
         });
-        let (mut found, mut probes, authorizers) = join3(observed, probing, comparing).await;
+        let (mut found, authorizers) = join(observed, comparing).await;
         found.extend(observe_authorizers(authorizers));
-        if probes.failed.is_empty() && probes.silent.is_empty() {
+        if !found.iter().any(|it| is_of_a_probe(&it.kind)) {
             return Ok((stale, view, found));
         }
         // During the wait, the controller may have fenced those brokers or lost its quorum.
         let stale = self.staleness_warning(context).await;
         let view = self.visible_metadata(context).await?;
         let is_live = |id: &NodeId| view.brokers.get(id).is_none_or(|it| !it.fenced);
-        probes.failed.retain(|id, _| is_live(id));
-        probes.silent.retain(|id, _| is_live(id));
-        Ok((stale, view, probes.into_observations().chain(found).collect()))
+        found.retain(|it| !is_of_a_probe(&it.kind) || it.nodes.iter().all(is_live));
+        Ok((stale, view, found))
     }
 
     /// Finds the partitions that are offline, under-replicated or below `min.insync.replicas`. `short` holds the

@@ -7,23 +7,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use serde::de::DeserializeOwned;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
 use super::broker_access::{BrokerAccess, Connection, unavailable};
-use super::{Error, Result};
+use super::{Error, Result, refused};
 use crate::client::{Admin, ClusterView};
 use crate::controller::envelope::Request;
-use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::controller::{ControllerReply, ControllerRequest};
 use crate::metadata::Explanation;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
-use crate::protocol::native::{BrokerView, Kind, QuorumStatus};
-use crate::service::broker_probes::{BrokerProbes, ProbeBrokers};
-use crate::service::conditions::{Observation, ObserveCluster, kinds};
+use crate::protocol::native::{BrokerView, QuorumStatus};
+use crate::service::conditions::bridge_8::{BrokerProbes, ProbeBrokers};
+use crate::service::conditions::{Observation, ObserveCluster, is_of_a_probe, kinds};
 use crate::service::envelope::Query;
 use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
 use crate::service::{RequestContext, Service};
+use crate::types::HostPort;
 
 /// How long to wait for the active controller. It normally answers within milliseconds, and an election
 /// takes less than this.
@@ -131,27 +133,8 @@ impl Source {
         }
     }
 
-    /// Probes the live brokers, and returns those that do not answer other brokers or, in the CLI, this client.
-    /// Checks no permission.
-    pub(super) async fn probe_brokers(&self, view: &ClusterView) -> BrokerProbes {
-        let admin = match self {
-            Self::Remote(admin) => admin,
-            Self::Local { service, .. } => return service.probe_brokers().await,
-        };
-        let mut asked = Vec::new();
-        for broker in view.brokers.values().filter(|it| !it.fenced) {
-            let probes_others = asked.len() < PROBING_BROKERS;
-            asked.push(ask_broker(admin, broker, probes_others));
-        }
-        // The caller may reach only its bootstrap address. The pings report brokers that do not answer.
-        let call = Sealed::new(&ProbeBrokers);
-        let nearest = Box::pin(admin.try_enveloped::<BrokerProbes>(&call));
-        let (found, nearest) = join(join_all(asked), nearest).await;
-        BrokerProbes::merged(found.into_iter().chain([nearest.unwrap_or_default()]))
-    }
-
-    /// Collects the health observations of the nodes and the controller. The caller must have checked the permissions
-    /// that [`ObserveCluster`] requires.
+    /// Collects the health observations of the nodes and the controller and, in the CLI, the brokers that this client
+    /// cannot reach. The caller must have checked the permissions that [`ObserveCluster`] requires.
     pub(super) async fn observe(
         &self,
         context: &RequestContext,
@@ -159,8 +142,13 @@ impl Source {
         topic: Option<&str>,
     ) -> Vec<Observation> {
         match self {
-            Self::Remote(admin) => observe_through_brokers(admin, view, topic).await,
-            Self::Local { service, .. } => service.observe_cluster(context, topic).await,
+            Self::Remote(admin) => {
+                let live = view.brokers.values().filter(|it| !it.fenced);
+                let pings = join_all(live.map(|it| ping(admin, it)));
+                let (found, pings) = join(observe_through_brokers(admin, view, topic), pings).await;
+                found.into_iter().chain(pings.into_iter().flatten()).collect()
+            }
+            Self::Local { service, .. } => service.observe_cluster(context, topic, None).await,
         }
     }
 
@@ -203,20 +191,15 @@ async fn observe_through_brokers(
     view: &ClusterView,
     topic: Option<&str>,
 ) -> Vec<Observation> {
-    let call = ObserveCluster { topic: topic.map(str::to_owned) };
-    let (sealed, mut asked) = (Sealed::new(&call), Vec::new());
+    let call = Sealed::new(&ObserveCluster { topic: topic.map(str::to_owned) });
+    let mut asked = Vec::new();
     for broker in view.brokers.values().filter(|it| !it.fenced).take(PROBING_BROKERS) {
-        let answer = admin.call_enveloped_at::<Vec<Observation>>(&broker.endpoints.client, &sealed);
-        asked.push(timeout(PROBES_TIMEOUT, answer));
+        asked.push(observe_at(admin, Some(&broker.endpoints.client), &call));
     }
     // The caller may reach only its bootstrap address.
-    let nearest = timeout(PROBES_TIMEOUT, Box::pin(admin.try_enveloped(&sealed)));
-    let (answers, nearest) = join(join_all(asked), nearest).await;
-    let mut answers = Vec::from_iter(answers.into_iter().filter_map(|it| it.ok()?.ok()?.ok()));
-    match nearest.map_or_else(
-        |_| Err("no broker answered in time".to_owned()),
-        |it| it.map_err(|it| it.to_string()),
-    ) {
+    let (answers, nearest) = join(join_all(asked), observe_at(admin, None, &call)).await;
+    let mut answers = Vec::from_iter(answers.into_iter().flatten());
+    match nearest {
         Ok(answer) => answers.push(answer),
         Err(cause) if answers.is_empty() => {
             let cause = format!("the conditions that only the nodes know are unknown: {cause}");
@@ -226,28 +209,46 @@ async fn observe_through_brokers(
     }
     answers.sort_by_key(|all| all.iter().filter(|it| it.kind.is(&kinds::NOT_CHECKED)).count());
     let mut best = answers.remove(0);
-    // These come from each broker's own metadata, which may be old.
-    best.extend(answers.into_iter().flatten().filter(|it| it.kind.is(&kinds::BELOW_MIN_ISR)));
+    // These depend on the broker that is asked: on its connections, and on its metadata, which may be old.
+    best.extend(answers.into_iter().flatten().filter(|Observation { kind, .. }| {
+        is_of_a_probe(kind) || kind.is(&kinds::DISK_FULL) || kind.is(&kinds::BELOW_MIN_ISR)
+    }));
     best
 }
 
-async fn ask_broker(admin: &Admin, broker: &BrokerView, probes_others: bool) -> BrokerProbes {
-    type Answer = std::result::Result<BrokerProbes, Refusal>;
+async fn observe_at(
+    admin: &Admin,
+    address: Option<&HostPort>,
+    call: &Sealed,
+) -> Result<Vec<Observation>> {
+    let probe = Sealed::new(&ProbeBrokers);
+    let observed = ask_broker::<Vec<Observation>>(admin, address, call);
+    let (found, probed) = join(observed, ask_broker(admin, address, &probe)).await;
+    Ok([BrokerProbes::read(probed), found?].concat())
+}
+
+/// Sends `call` to the broker at `address` or, if `None`, to any that this client reaches.
+async fn ask_broker<R: DeserializeOwned + Send + 'static>(
+    admin: &Admin,
+    address: Option<&HostPort>,
+    call: &Sealed,
+) -> Result<R> {
+    let asked = Box::pin(async {
+        let Some(address) = address else { return admin.try_enveloped(call).await };
+        Ok(admin.call_enveloped_at(address, call).await??)
+    });
+    let late = || refused(ErrorCode::RequestTimedOut, "no broker answered in time".to_owned());
+    timeout(PROBES_TIMEOUT, asked).await.map_err(|_| late())?
+}
+
+async fn ping(admin: &Admin, broker: &BrokerView) -> Option<Observation> {
     let (id, address) = (broker.node_id, &broker.endpoints.client);
     let cause = match timeout(PROBES_TIMEOUT, admin.ping(address)).await {
-        Ok(Ok(())) if probes_others => {
-            let call = Sealed::new(&ProbeBrokers);
-            let asked = admin.ask_at::<_, Answer>(address, Kind::Message, &call);
-            let Ok(Ok(Ok(found))) = timeout(PROBES_TIMEOUT, asked).await else {
-                return BrokerProbes::default();
-            };
-            return found;
-        }
-        Ok(Ok(())) => return BrokerProbes::default(),
+        Ok(Ok(())) => return None,
         Ok(Err(Error::Unreachable { cause, .. })) => cause,
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", PROBES_TIMEOUT.as_secs()),
     };
-    let text = format!("this client cannot use broker {id} at {address}: {cause}");
-    BrokerProbes { silent: [(id, text)].into(), ..BrokerProbes::default() }
+    let cause = format!("this client cannot use broker {id} at {address}: {cause}");
+    Some(Observation::new(&kinds::PROBE_UNANSWERED, cause).on(id))
 }

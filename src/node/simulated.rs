@@ -9,7 +9,7 @@ use super::Error;
 use super::forwarded::WithPolicy;
 use super::parts::Parts;
 use super::wiring::{broker_resources, plan, quorum_config};
-use crate::broker::{Broker, BrokerResources, Metrics, SpaceReader};
+use crate::broker::{Broker, BrokerResources, Metrics};
 use crate::config::Config;
 use crate::controller::{Refusal, StopCheck};
 use crate::metadata::MetadataImage;
@@ -79,7 +79,6 @@ impl SimulatedNode {
         policy.monitor =
             Some(Monitor::new(config.node_id, &policy, quorum.clone(), &peers, idle.clone(), sasl));
         let metrics = Metrics::default();
-        policy.space = Some(SpaceReader::new(config.node_id, &metrics, peers));
         let parts = Arc::new(Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() });
         Ok(Self { config, identity, parts, policy, metrics, idle, metadata_at_start })
     }

@@ -171,7 +171,6 @@ impl Start<'_> {
         let monitor =
             Monitor::new(node_id, &self.policy, quorum.clone(), &peers, self.data.clone(), sasl);
         self.policy.monitor = Some(monitor);
-        self.policy.space = Some(broker::SpaceReader::new(node_id, &self.metrics, peers.clone()));
         self.policy.traffic = Some(broker::TrafficReader::new(node_id, &self.metrics, peers));
         if let Some((name, _)) = &self.topology.controller {
             self.policy.controller_listener = name.clone();

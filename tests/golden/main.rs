@@ -13,6 +13,7 @@ mod seed;
 mod coverage;
 mod data_directory;
 mod features;
+mod health;
 mod level_5;
 mod level_6;
 mod level_7;

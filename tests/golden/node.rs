@@ -76,6 +76,11 @@ impl GoldenNode {
         .await;
     }
 
+    /// The JSON that the admin listener answers at `path`.
+    pub(crate) fn get(&self, path: &str) -> Result<serde_json::Value, String> {
+        Ok(request(self.ports.port(2), "GET", path, None)?.json())
+    }
+
     pub(crate) async fn stop(&mut self) {
         let exit = self.node.stop().await;
         assert!(exit.status.success() && !exit.log.contains(" ERROR "), "{}", exit.log);

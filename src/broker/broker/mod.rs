@@ -79,7 +79,6 @@ pub use link::simulated as simulated_link;
 pub use log_reporter::LogReporter;
 pub use membership::visibility::wait_until_visible;
 pub use metrics::Metrics;
-pub use metrics::space::{FullDirectory, SpaceReader};
 pub use metrics::traffic::{TrafficCounters, TrafficReader};
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
@@ -232,8 +231,7 @@ impl Broker {
         self.registry.get(id)
     }
 
-    /// For the simulator, which does the work of storage's threads.
-    #[cfg(feature = "simulation")]
+    /// For health checks, and for the simulator, which does the work of storage's threads.
     pub fn logs(&self) -> &LogDirs {
         &self.logs
     }

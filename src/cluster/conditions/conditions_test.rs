@@ -34,6 +34,18 @@ fn the_manual_lists_exactly_the_codes_with_their_severity() {
     assert_eq!(BTreeSet::from_iter(rows), BTreeSet::from_iter(fixed.chain(judged)));
 }
 
+#[test]
+fn a_broker_that_several_cannot_reach_is_listed_once_with_the_worst_result() {
+    let probe = |kind, node, cause| Observation::new(kind, cause).on(NodeId(node));
+    let found = vec![
+        probe(&kinds::PROBE_UNANSWERED, 3, "1 to 3"),
+        probe(&kinds::PROBE_UNANSWERED, 4, "1 to 4"),
+        probe(&kinds::PROBE_FAILED, 3, "2 to 3"),
+        probe(&kinds::PROBE_UNANSWERED, 4, "2 to 4"),
+    ];
+    assert_eq!(messages(found), ["2 to 3", "1 to 4"]);
+}
+
 /// The explanation of a partition with replicas 1, 2 and 3, which node 1 leads.
 fn explanation(state: PartitionState, isr: &[i32], advice: &str) -> Explanation {
     let replicas = (1..=3).map(|id| ReplicaVerdict {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::Condition;
 use crate::metadata::{Explanation, PartitionState};
-use crate::service::conditions::{Observation, Scope, is_finding, kinds};
+use crate::service::conditions::{Observation, Scope, is_finding, kinds, merge_repeats};
 use crate::types::NodeId;
 use crate::types::text::nodes;
 
@@ -19,6 +19,7 @@ pub(crate) fn amend(
     eligible: &[NodeId],
     mut found: Vec<Observation>,
 ) -> Vec<Condition> {
+    merge_repeats(&mut found);
     let replicas = Vec::from_iter(explanation.replicas.iter().map(|it| it.node_id));
     let is_blame = |it: &Observation| is_finding(&it.kind) && it.kind.is_error;
     let blamed = found.iter().filter(|it| is_blame(it)).flat_map(|it| it.nodes.clone());

@@ -12,7 +12,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::metadata::InternalTopic;
-use crate::service::conditions::{ConditionKind, Observation, Scope, is_finding, kinds};
+use crate::service::conditions::{
+    ConditionKind, Observation, Scope, is_finding, is_of_a_call, kinds, merge_repeats,
+};
 use crate::types::NodeId;
 use crate::types::text::count;
 
@@ -60,7 +62,7 @@ impl Condition {
     /// Converts observations to conditions, worst first. Observations of the same kind about partitions are
     /// merged into one condition.
     pub fn list(mut found: Vec<Observation>) -> Vec<Self> {
-        crate::service::conditions::merge_full_disks(&mut found);
+        merge_repeats(&mut found);
         found.sort_by_cached_key(|it| {
             // Internal topics have many partitions, which would fill the message.
             let topic =
@@ -84,15 +86,11 @@ impl Condition {
 
     fn of(group: &[Observation]) -> Self {
         let Observation { kind, nodes, cause, .. } = &group[0];
-        // A call can fail because of either end.
-        let is_of_a_call = [&kinds::PROBE_FAILED, &kinds::PROBE_UNANSWERED, &kinds::NOT_CHECKED]
-            .iter()
-            .any(|it| it.is(kind));
         let topics = BTreeSet::from_iter(group.iter().filter_map(Observation::topic));
         Self {
             code: kind.code.to_string(),
             severity: if kind.is_error { Severity::Error } else { Severity::Warning },
-            nodes: if is_of_a_call { Vec::new() } else { nodes.clone() },
+            nodes: if is_of_a_call(kind) { Vec::new() } else { nodes.clone() },
             topics: topics.into_iter().map(str::to_owned).collect(),
             message: if has_partitions(&group[0]) { partitions_line(group) } else { cause.clone() },
             remedy: kind.remedy.to_string(),

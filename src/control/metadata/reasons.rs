@@ -115,27 +115,6 @@ impl fmt::Display for AbsenceReason {
     }
 }
 
-/// Why a probe has found that a broker certainly does not work.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "String", into = "String")]
-pub enum ProbeFailure {
-    /// The broker refuses writes. `detail` names the directories and the remedy.
-    OutOfSpace { node_id: NodeId, detail: String },
-    /// Another broker cannot connect to it.
-    NoConnection(String),
-}
-
-impl fmt::Display for ProbeFailure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutOfSpace { node_id, detail } => {
-                write!(f, "broker {node_id} is out of disk space: {detail}")
-            }
-            Self::NoConnection(sentence) => f.write_str(sentence),
-        }
-    }
-}
-
 /// Why a replica is offline although its broker runs and has no failed log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaFault {

@@ -7,9 +7,9 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::broker_probes::ProbeBrokers;
 use super::command_checks::{CheckAccess, CheckDeletion, CountHiddenPartitions};
 use super::conditions::ObserveCluster;
+use super::conditions::bridge_8::ProbeBrokers;
 use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
 use super::controller::for_nodes_only;
 use super::deleted_topics::{ListDeletedTopics, MeasureDeletedTopics};

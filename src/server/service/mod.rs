@@ -11,7 +11,6 @@
 mod administration;
 mod audit;
 mod authorization;
-pub mod broker_probes;
 mod client_metrics;
 pub mod command_checks;
 pub mod conditions;
@@ -95,7 +94,7 @@ pub use self::standard_authorizer::StandardAuthorizer;
 pub use self::status::NO_CONTROLLER;
 pub(crate) use self::transactions::Enlistment;
 pub(crate) use self::voters::VoterKey;
-use crate::broker::{Broker, SpaceReader, TrafficReader};
+use crate::broker::{Broker, TrafficReader};
 use crate::net::Identity;
 use crate::net::Peers;
 use crate::net::tls::Tls;
@@ -126,7 +125,6 @@ pub struct Policy {
     pub broker_peers: Option<Peers>,
     pub monitor: Option<Arc<conditions::Monitor>>,
     pub traffic: Option<Arc<TrafficReader>>,
-    pub space: Option<Arc<SpaceReader>>,
     /// The first of `controller.listener.names`.
     pub controller_listener: ListenerName,
     /// `delete.topic.enable`: whether topics may be deleted.
@@ -156,7 +154,6 @@ impl Default for Policy {
             broker_peers: None,
             monitor: None,
             traffic: None,
-            space: None,
             controller_listener: ListenerName::new("CONTROLLER"),
             delete_topic_enable: true,
             tokens: TokenSettings::default(),

@@ -109,19 +109,10 @@ impl Service {
     /// voter.
     async fn faulty_node_beside(&self, node: NodeId) -> (Option<String>, Vec<Finding>) {
         let Some(monitor) = &self.policy.monitor else { return (None, Vec::new()) };
-        let (blockers, full) =
-            join(monitor.stop_blockers(), Box::pin(self.full_disk_beside(node))).await;
-        match blockers {
-            Ok((blockers, findings)) => (other_fault(&blockers, node).or(full), findings),
+        match monitor.stop_blockers(node).await {
+            Ok((blockers, findings)) => (other_fault(&blockers, node), findings),
             Err(unknown) => (Some(unknown), Vec::new()),
         }
-    }
-
-    /// Reports a full disk on a broker other than `node`. It probes the disks, because the controller learns of a full
-    /// disk only after a second or two. Returns `None` if `node` is full too, since stopping it takes no space away.
-    async fn full_disk_beside(&self, node: NodeId) -> Option<String> {
-        let full = Vec::from_iter(self.probe_space().await.into_observations());
-        other_fault(&full, node).filter(|_| full.iter().all(|it| it.nodes != [node]))
     }
 
     /// Returns the active controller's quorum status, after waiting for the local metadata image to catch up with it.

@@ -3,7 +3,7 @@
 use kontiki_storage::storage::Space;
 
 use super::{command, conditions, named, succeed, write};
-use crate::harness::Cluster;
+use crate::harness::{Cluster, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_a_full_disk_does_not_lead_and_cannot_stand_in() {
@@ -23,6 +23,20 @@ async fn a_broker_with_a_full_disk_does_not_lead_and_cannot_stand_in() {
     cluster.stop(2).await;
     assert_eq!(cluster.other_leader("next", 0, &[2]).await, 3);
     assert_eq!(write(&cluster, "next").await, 0);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_broker_may_stop_while_the_others_are_full_too() {
+    let cluster = Cluster::start_with(&[("log.dirs.min.free", "1000000000000000")]).await;
+    for node in cluster.ids() {
+        named(&cluster, "disk-full", node, "log.dirs.min.free").await;
+    }
+    eventually("the stop is safe", || async {
+        let (code, said) = command(&cluster, "broker safe-to-stop 2");
+        if code == 0 { Ok(()) } else { Err(said.to_string()) }
+    })
+    .await;
     cluster.finish();
 }
 

@@ -213,9 +213,4 @@ impl Broker {
             found.add(Observation::new(&kinds::EXPIRY_SUSPENDED, cause).on(node));
         }
     }
-
-    /// Returns true if a log directory was full when last measured. Does no disk I/O.
-    pub fn has_full_directory(&self) -> bool {
-        self.logs.full_count() > 0
-    }
 }

@@ -9,7 +9,6 @@ use serde::de::DeserializeOwned;
 use crate::broker::Broker;
 use crate::broker::link::status::ReportLink;
 use crate::broker::link::sync::{AwaitSync, CopyOffsets, EditOffsets, ListOffsetsIn};
-use crate::broker::metrics::space::ListFullDirectories;
 use crate::broker::metrics::traffic::ReadTraffic;
 use crate::broker::schemas::freshness::ConfirmSchemasLeader;
 use crate::broker::schemas::peer_calls::{AwaitSchemas, FindSchemasEnd, ReadSchemas, WriteSchemas};
@@ -25,7 +24,6 @@ use crate::types::NodeId;
 /// The handlers of all broker-to-broker calls, one for each version of a call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReadTraffic>(),
-    call::<ListFullDirectories>(),
     call::<ReportLink>(),
     call::<CopyOffsets>(),
     call::<ListOffsetsIn>(),

@@ -8,7 +8,6 @@ pub(super) mod journal_metrics;
 mod rate;
 pub(super) mod rebalances;
 pub(super) mod sampled;
-pub(super) mod space;
 pub(super) mod topic_metrics;
 pub(super) mod traffic;
 pub(super) mod workload_metrics;

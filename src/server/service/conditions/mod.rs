@@ -6,10 +6,14 @@
 //!
 //! Invariant: a node that does not answer yields a `not-checked` observation, never an empty list.
 
+pub mod bridge_8;
+mod disks;
 mod limits;
 mod monitor;
+mod reach;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -33,13 +37,15 @@ use crate::types::{NodeId, TopicIdPartition};
 
 /// The text appended to the description of a broker's fault if the controller has demoted the broker, that is, lets it
 /// lead only the partitions that no other broker can.
-pub(super) const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
+const DEMOTED: &str = "; it is demoted, and leads only what no other broker can";
+/// How long [`ObserveCluster`] waits for the voters. The CLI gives up after 3 seconds, and would lose all other problems.
+const VOTERS_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// A client's request, to any broker, for the problems that all nodes observe.
+/// A client's request, to any broker, for the problems that all nodes observe, and the brokers that it cannot reach.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ObserveCluster {
-    /// If set, the reply has only the problems of this topic, the node faults that the controller has diagnosed, and
-    /// the checks that could not be made.
+    /// If set, the reply has only the problems of this topic, the node faults that the controller has diagnosed, full
+    /// log directories, failed probes, and the checks that could not be made.
     pub topic: Option<String>,
 }
 
@@ -59,25 +65,25 @@ impl ClientCall for ObserveCluster {
         service: &BrokerService,
         context: &RequestContext,
     ) -> Result<Self::Reply, Refusal> {
-        Ok(Box::pin(service.observe_cluster(context, self.topic.as_deref())).await)
+        let topic = self.topic.as_deref();
+        Ok(Box::pin(service.observe_cluster(context, topic, Some(VOTERS_TIMEOUT))).await)
     }
 }
 
 impl Service {
     /// Gathers the observations that a client cannot derive from its own metadata. The caller must have checked the
-    /// access that [`ObserveCluster`] requires.
+    /// access that [`ObserveCluster`] requires. `voters_within` limits the wait for the voters.
     pub async fn observe_cluster(
         &self,
         context: &RequestContext,
         topic: Option<&str>,
+        voters_within: Option<Duration>,
     ) -> Vec<Observation> {
         let Some(monitor) = &self.policy.monitor else { return Vec::new() };
-        let mut all = monitor.gather().await;
+        let mut all = monitor.gather(voters_within).await;
         let is_visible = |resource: Resource<'_>| self.allows(context, Describe, resource);
         if topic.is_some() {
-            all.retain(|it| {
-                it.topic() == topic || is_finding(&it.kind) || it.kind.is(&kinds::NOT_CHECKED)
-            });
+            all.retain(|it| it.topic() == topic || is_finding(&it.kind) || is_of_a_call(&it.kind));
             if !is_visible(Resource::Cluster) {
                 all.iter_mut().for_each(hide_cause);
             }
@@ -170,11 +176,24 @@ pub fn is_finding(kind: &ConditionKind) -> bool {
     Symptom::ALL.iter().any(|it| it.code() == kind.code)
 }
 
-/// Keeps only the first `disk-full` observation of each node. The broker's own observation has the figures, so it comes
-/// before the controller's.
-pub fn merge_full_disks(found: &mut Vec<Observation>) {
-    let mut named = BTreeSet::new();
-    found.retain(|it| !it.kind.is(&kinds::DISK_FULL) || named.insert(it.nodes.clone()));
+/// Returns true if conditions of this kind say that a broker cannot be reached.
+pub fn is_of_a_probe(kind: &ConditionKind) -> bool {
+    kind.is(&kinds::PROBE_FAILED) || kind.is(&kinds::PROBE_UNANSWERED)
+}
+
+/// Returns true if conditions of this kind say that a node was asked in vain. Either end may be at fault.
+pub fn is_of_a_call(kind: &ConditionKind) -> bool {
+    is_of_a_probe(kind) || kind.is(&kinds::NOT_CHECKED)
+}
+
+/// Keeps, for each node, the first `disk-full` observation and one of a probe, a failed one if there is any. The broker's
+/// own `disk-full` has the figures, so it comes before the controller's.
+pub fn merge_repeats(found: &mut Vec<Observation>) {
+    let (mut full, mut probed) = (BTreeSet::new(), BTreeSet::new());
+    found.retain(|it| !it.kind.is(&kinds::DISK_FULL) || full.insert(it.nodes.clone()));
+    for kind in [&kinds::PROBE_FAILED, &kinds::PROBE_UNANSWERED] {
+        found.retain(|it| !it.kind.is(kind) || probed.insert(it.nodes.clone()));
+    }
 }
 
 fn of_finding(finding: Finding) -> Observation {

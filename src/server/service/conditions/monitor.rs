@@ -8,11 +8,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join, join_all, join3, join4};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
+use super::bridge_8::{self, ListFullDirectories};
+use super::disks::DiskReader;
 use super::limits::Refusals;
 use super::{Observation, Observations, kinds, of_finding, unresponsive_voter};
 use crate::broker::Broker;
@@ -46,17 +49,21 @@ impl Message for ObserveNode {
 }
 
 /// The reply to [`ObserveNode`]. It names its sender, because an advertised address can lead to another node.
-type Answer = Result<(NodeId, Vec<Observation>), Refusal>;
+type Answer = (NodeId, Vec<Observation>);
 
 #[derive(Debug)]
 pub struct Monitor {
-    node_id: NodeId,
+    pub(super) node_id: NodeId,
     pub(in crate::service) quorum: Quorum,
     /// Separate peer connections, opened on first use, so that a lost large frame does not hold up Raft and heartbeats.
-    pub(in crate::service) peers: Peers,
+    pub(super) peers: Peers,
+    /// The connections that a broker's own calls use. `None` on a dedicated controller.
+    pub(super) broker_peers: Option<Peers>,
     data: Handle,
     /// Held while this node checks itself for problems, so that repeated polls do not pile up threads on a hung disk.
     turn: Arc<tokio::sync::Mutex<()>>,
+    pub(super) log_disks: DiskReader,
+    pub(super) metadata_disk: DiskReader,
     broker: OnceLock<Weak<Broker>>,
     tls: Arc<[Arc<Tls>]>,
     sasl: sasl::Shared,
@@ -77,8 +84,11 @@ impl Monitor {
             node_id,
             quorum,
             peers: peers.on(data.clone()),
+            broker_peers: policy.broker_peers.clone(),
             data,
             turn: Arc::default(),
+            log_disks: DiskReader::default(),
+            metadata_disk: DiskReader::default(),
             broker: OnceLock::new(),
             tls: policy.tls.clone(),
             sasl,
@@ -91,29 +101,29 @@ impl Monitor {
         self.broker.get_or_init(|| Arc::downgrade(broker));
     }
 
-    fn broker(&self) -> Option<Arc<Broker>> {
+    pub(super) fn broker(&self) -> Option<Arc<Broker>> {
         self.broker.get()?.upgrade()
     }
 
-    /// Answers the frame if it is an [`ObserveNode`] call. Returns `None` for any other call.
+    /// Answers the frame if it asks for this node's problems. Returns `None` for any other call.
     pub fn serve(self: &Arc<Self>, frame: &Frame) -> Option<BoxFuture<'static, Reply>> {
-        Sealed::is_in(frame)
-            .then(|| Sealed::from_frame(frame))?
-            .ok()?
-            .open::<ObserveNode>()
-            .ok()?;
-        let this = self.clone();
-        Some(Box::pin(async move { Reply::new(&Answer::Ok((this.node_id, this.observe().await))) }))
+        let sealed = Sealed::is_in(frame).then(|| Sealed::from_frame(frame))?.ok()?;
+        let (this, kind) = (self.clone(), frame.kind);
+        if sealed.open::<ListFullDirectories>().is_ok() {
+            return Some(Box::pin(async move { bridge_8::list_full_directories(&this).await }));
+        }
+        sealed.open::<ObserveNode>().ok()?;
+        Some(Box::pin(async move {
+            let mut found = this.observe().await;
+            bridge_8::adapt_answer(kind, &mut found);
+            Reply::new(&Ok::<Answer, Refusal>((this.node_id, found)))
+        }))
     }
 
-    /// Returns this node's problems for its own log and metrics, without asking other nodes. The result includes what a
-    /// cluster health check would learn about this node from disk probes and from the controller.
+    /// Returns this node's problems for its own log and metrics, without asking other nodes. On the active controller,
+    /// the result includes the node faults that it has diagnosed.
     pub async fn observe_alone(self: &Arc<Self>) -> Vec<Observation> {
         let mut found = self.observe().await;
-        if self.broker().is_some_and(|it| it.has_full_directory()) {
-            let cause = format!("broker {} is out of disk space, and refuses writes", self.node_id);
-            found.push(Observation::new(&kinds::DISK_FULL, cause).on(self.node_id));
-        }
         found.extend(self.quorum.own_findings().into_iter().map(of_finding));
         found
     }
@@ -137,13 +147,24 @@ impl Monitor {
         voters.into_iter().filter_map(observe).collect()
     }
 
-    /// Gathers the problems that all nodes observe, the node faults that the controller has diagnosed, and the voters
-    /// that cannot vote.
-    pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
+    /// Gathers the problems that all nodes observe, the brokers that this one cannot reach, the voters that cannot vote,
+    /// and the node faults that the controller has diagnosed. `voters_within` limits the wait for the voters, which
+    /// grows with the election timeout.
+    pub(super) async fn gather(
+        self: &Arc<Self>,
+        voters_within: Option<Duration>,
+    ) -> Vec<Observation> {
         let began = time::now();
-        let (mut found, findings, voters) =
-            join3(self.ask_nodes(), self.findings(), self.observe_voters()).await;
-        found.extend(voters);
+        let voters = async {
+            let Some(within) = voters_within else { return self.observe_voters().await };
+            timeout(within, self.observe_voters()).await.unwrap_or_else(|_| {
+                let cause = "the state of the voters is unknown: not all answered in time";
+                vec![Observation::new(&kinds::NOT_CHECKED, cause)]
+            })
+        };
+        let (mut found, probed, findings, voters) =
+            join4(self.ask_nodes(), self.probe_peers(), self.findings(), voters).await;
+        found.extend(probed.into_iter().chain(voters));
         match findings {
             Ok(mut findings) => {
                 // A slow node delays the other answers, and the controller may have found it meanwhile.
@@ -158,13 +179,18 @@ impl Monitor {
         found
     }
 
-    /// Returns the faults of running nodes that make it unsafe to stop another node, and all node faults that the
+    /// Returns the faults of running nodes that make it unsafe to stop `node`, and all node faults that the
     /// controller has diagnosed. Fails with the reason if the controller's diagnosis is unavailable.
     pub(in crate::service) async fn stop_blockers(
         self: &Arc<Self>,
+        node: NodeId,
     ) -> Result<(Vec<Observation>, Vec<Finding>), String> {
-        let (found, findings) = join(self.ask_nodes(), self.findings()).await;
+        let (mut found, findings) = join(self.ask_nodes(), self.findings()).await;
         let findings = findings?;
+        // Stopping a full broker takes no space away.
+        if found.iter().any(|it| it.kind.is(&kinds::DISK_FULL) && it.nodes == [node]) {
+            found.retain(|it| !it.kind.is(&kinds::DISK_FULL));
+        }
         let all = findings.iter().cloned().map(of_finding).chain(found);
         let mut blockers = Vec::from_iter(all.filter(|it| it.kind.blocks_stop));
         // The caller may not be allowed to describe the topic.
@@ -181,7 +207,7 @@ impl Monitor {
     }
 
     /// Collects the problems observed by this node, the unfenced brokers and the dedicated controllers that vote.
-    async fn ask_nodes(self: &Arc<Self>) -> Vec<Observation> {
+    pub(super) async fn ask_nodes(self: &Arc<Self>) -> Vec<Observation> {
         let (image, voters) = (self.quorum.image(), self.quorum.status().voters);
         let mut asked = Vec::new();
         for (id, broker) in &image.brokers {
@@ -200,23 +226,30 @@ impl Monitor {
     }
 
     async fn ask(&self, node: NodeId, address: &HostPort) -> Vec<Observation> {
-        let call = Sealed::new(&ObserveNode);
-        let asked = self.peers.call::<_, Answer>(
-            address,
-            Kind::Message,
-            &call,
-            Bytes::new(),
-            ANSWER_TIMEOUT,
-        );
-        let cause = match asked.await {
-            Ok((Ok((sender, found)), _)) if sender == node => return found,
-            Ok((Ok((sender, _)), _)) => format!("node {sender} answers at its address"),
-            Ok((Err(refusal), _)) => refusal.message,
-            Err(error) => error.to_string(),
+        let full = bridge_8::observe_log_directories(self, node, address);
+        let (full, answer) = join(full, self.call::<Answer>(address, &ObserveNode)).await;
+        let cause = match answer {
+            Ok((sender, found)) if sender == node => {
+                return found.into_iter().chain(full).collect();
+            }
+            Ok((sender, _)) => format!("node {sender} answers at its address"),
+            Err(cause) => cause,
         };
         let cause =
             format!("node {} did not get the conditions of node {node}: {cause}", self.node_id);
         vec![Observation::new(&kinds::NOT_CHECKED, cause).on(node)]
+    }
+
+    /// Sends `call` to the node at `address`. Fails with the reason if it refuses or does not answer.
+    pub(super) async fn call<R: DeserializeOwned>(
+        &self,
+        address: &HostPort,
+        call: &(impl Message + Sync),
+    ) -> Result<R, String> {
+        let call = Sealed::new(call);
+        let asked = self.peers.call(address, Kind::Message, &call, Bytes::new(), ANSWER_TIMEOUT);
+        let (answer, _): (Result<R, Refusal>, _) = asked.await.map_err(|it| it.to_string())?;
+        answer.map_err(|it| it.message)
     }
 
     async fn observe(self: &Arc<Self>) -> Vec<Observation> {
@@ -234,18 +267,24 @@ impl Monitor {
             );
             observed.await.ok()
         };
-        let observed = timeout(ANSWER_TIMEOUT * 3 / 4, of_partitions).await.ok().flatten();
-        let mut found = observed.unwrap_or_else(|| {
+        let (observed, of_logs, of_metadata) = join3(
+            timeout(ANSWER_TIMEOUT * 3 / 4, of_partitions),
+            self.observe_log_directories(),
+            self.observe_metadata_disk(),
+        )
+        .await;
+        let mut found = observed.ok().flatten().unwrap_or_else(|| {
             let (mut found, node) = (Observations::default(), self.node_id);
             let cause = format!("broker {node} could not examine its partitions in time: it is overloaded, or a disk hangs");
             found.add(Observation::new(&kinds::NOT_CHECKED, cause).on(node));
             found
         });
+        of_logs.into_iter().chain(of_metadata).for_each(|it| found.add(it));
         self.observe_node(&mut found);
         found.into_vec()
     }
 
-    /// Adds this node's observations about limits, the metadata disk, certificates, signing keys and the schema registry.
+    /// Adds this node's observations about limits, metadata syncs, certificates, signing keys and the schema registry.
     fn observe_node(&self, found: &mut Observations) {
         let (node, broker) = (self.node_id, self.broker());
         let quotas =
@@ -260,10 +299,6 @@ impl Monitor {
                 &kinds::METADATA_DISK_STALLED,
                 "a sync of the metadata log does not complete".to_owned(),
             );
-        }
-        if self.quorum.is_disk_full() {
-            let cause = "its metadata disk is full, so it writes to preallocated space";
-            add(&kinds::METADATA_DISK_FULL, cause.to_owned());
         }
         for cause in self.sasl.key_problems() {
             add(&kinds::OAUTH_KEYS_FAILING, cause);

@@ -6,7 +6,7 @@
 use std::fmt::Display;
 
 use crate::metadata::reasons::{
-    AbsenceReason, Breach, NoteReason, ProbeFailure, RefusalReason, Repair, ReplicaFault,
+    AbsenceReason, Breach, NoteReason, RefusalReason, Repair, ReplicaFault,
 };
 use crate::protocol::native::WireError;
 use crate::protocol::{ErrorCode, Refusal};
@@ -84,22 +84,6 @@ impl From<String> for AbsenceReason {
 impl From<AbsenceReason> for String {
     fn from(reason: AbsenceReason) -> Self {
         reason.to_string()
-    }
-}
-
-impl From<String> for ProbeFailure {
-    fn from(text: String) -> Self {
-        let out_of_space = text.split_once(": ").and_then(|(_, detail)| {
-            let node_id = node(between(&text, "broker ", " ")?)?;
-            Some(Self::OutOfSpace { node_id, detail: detail.to_owned() })
-        });
-        exact(&text, [out_of_space]).unwrap_or(Self::NoConnection(text))
-    }
-}
-
-impl From<ProbeFailure> for String {
-    fn from(failure: ProbeFailure) -> Self {
-        failure.to_string()
     }
 }
 

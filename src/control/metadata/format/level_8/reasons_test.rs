@@ -2,7 +2,7 @@
 
 use super::reasons::{denial_in, refusal_as_error};
 use crate::metadata::reasons::{
-    AbsenceReason, Breach, NoteReason, ProbeFailure, RefusalReason, Repair, ReplicaFault,
+    AbsenceReason, Breach, NoteReason, RefusalReason, Repair, ReplicaFault,
 };
 use crate::protocol::native::WireError;
 use crate::protocol::{ErrorCode, Refusal};
@@ -82,19 +82,6 @@ fn absences_lose_no_text() {
     for (reason, text) in known.into_iter().chain(other) {
         assert_eq!(AbsenceReason::from(text.to_owned()), reason);
         assert_eq!(crate::codec::encode(&reason), crate::codec::encode(&text.to_owned()));
-    }
-}
-
-#[test]
-fn probe_failures() {
-    let full = ProbeFailure::OutOfSpace { node_id: NODE, detail: "it refuses: x".to_owned() };
-    let quoted = "broker 1 cannot connect to broker 12 at h:1: broker 12 is out of disk space: x";
-    for (failure, text) in [
-        (full, "broker 12 is out of disk space: it refuses: x"),
-        (ProbeFailure::NoConnection(quoted.to_owned()), quoted),
-    ] {
-        assert_eq!(ProbeFailure::from(text.to_owned()), failure);
-        assert_eq!(crate::codec::encode(&failure), crate::codec::encode(&text.to_owned()));
     }
 }
 
