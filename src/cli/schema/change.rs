@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
-use kontiki_schemas::registry::{Call, Code};
+use kontiki_schemas::registry::{self, Call, Code};
 use kontiki_server::schema::Selector;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -25,9 +25,9 @@ async fn change<T: DeserializeOwned>(
     subject: Option<&str>,
     call: Call,
     dry_run: bool,
-) -> Result<T, Error> {
+) -> Result<Result<T, registry::Failure>, Error> {
     if !dry_run {
-        return remote.ask(call).await;
+        return remote.answer(call).await;
     }
     remote.authorize(&call).await?;
     let mut rehearsal = Rehearsal::of(remote, &remote.versions("", true).await?).await?;
@@ -37,9 +37,9 @@ async fn change<T: DeserializeOwned>(
             let request = call.redirected(&alias).map_err(refused)?;
             remote.authorize(&request.call).await?;
             rehearsal.load_settings(remote, request.subject()).await?;
-            rehearsal.execute(&request).map_err(refused)
+            Ok(rehearsal.execute(&request))
         }
-        answer => answer.map_err(refused),
+        answer => Ok(answer),
     }
 }
 
@@ -116,7 +116,8 @@ impl Candidate {
         let latest = remote.find::<Version>(latest).await?;
         let Version { subject, version, id, .. } =
             change(remote, Some(&self.subject), sent.post(&format!("/versions{query}")), dry_run)
-                .await?;
+                .await?
+                .map_err(refused)?;
         // A look-up cannot tell: configured metadata makes a new version of a known schema.
         let is_new = latest.is_none_or(|it| it.version < version);
         let view = json!({
@@ -201,18 +202,18 @@ impl DeleteArgs {
         let delete = async |dry_run| {
             let review = service.review_subject_deletion(&context, &names).await;
             match change(remote, Some(&subject), deletion(&subject, number, permanent), dry_run)
-                .await
+                .await?
             {
                 Ok(Value::Array(all)) => Ok((all, review)),
                 Ok(one) => Ok((vec![one], review)),
-                Err(Error::Refused(mut it)) => {
-                    it.message = it
-                        .message
-                        .replace(".Set ", ". Set ")
-                        .replace("Set permanent=true", "Pass --permanent");
-                    Err(Error::Refused(it))
+                Err(it) if it.is(Code::SubjectSoftDeleted) || it.is(Code::VersionSoftDeleted) => {
+                    let version = number.map_or_else(String::new, |it| format!("version {it} of "));
+                    let message = format!(
+                        "{version}subject {subject} is deleted already; pass --permanent to remove it"
+                    );
+                    Err(refused(registry::Failure { message, ..it }))
                 }
-                Err(error) => Err(error),
+                Err(it) => Err(refused(it)),
             }
         };
         let versions = reviewed(dry_run, yes, delete).await?;
@@ -297,7 +298,7 @@ impl Scope {
             }
             // Import mode deletes nothing here, so existing subjects are no obstacle.
             call.target += if new.as_deref() == Some("IMPORT") { "?force=true" } else { "" };
-            change::<Value>(remote, subject, call, self.dry_run).await?;
+            change::<Value>(remote, subject, call, self.dry_run).await?.map_err(refused)?;
         }
         let view =
             json!({ "subject": subject, name: new, "previous": old, "dry_run": self.dry_run });

@@ -46,7 +46,15 @@ impl Remote {
     }
 
     pub(in crate::cli) async fn ask<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
-        self.0.call(call).await?.and_then(|it| parse(&it)).map_err(refused)
+        self.answer(call).await?.map_err(refused)
+    }
+
+    /// As [`Remote::ask`], but keeps the registry's own error.
+    pub(super) async fn answer<T: DeserializeOwned>(
+        &self,
+        call: Call,
+    ) -> Result<Result<T, registry::Failure>, Error> {
+        Ok(self.0.call(call).await?.and_then(|it| parse(&it)))
     }
 
     /// Makes a registry call. Returns `None` if there is no such subject, schema or setting.

@@ -64,9 +64,11 @@ ends 0 'would delete versions 1, 2' schema delete s --dry-run
 schema delete s 2
 ends 0 '"version":1' schema list --output json
 ends 0 '"deleted":true' schema list s --deleted --output json
-ends 1 --permanent schema delete s 2
+for flag in "" --dry-run; do ends 1 'version 2 of subject s is deleted already; pass --permanent' schema delete s 2 $flag; done
 schema delete s 2 --permanent
 ends 1 'not found' schema get 2
+schema delete s
+ends 1 'subject s is deleted already; pass --permanent' schema delete s
 "#]);
 }
 

@@ -48,10 +48,6 @@ pub(in crate::cli::apply) async fn plan(
     }
     let mut present = remote.versions("", true).await?;
     let mut rehearsal = Rehearsal::of(remote, &present).await?;
-    let known = BTreeSet::from_iter(wanted.keys().chain(present.keys().map(|it| &it.0)));
-    let schemas = wanted.values().flat_map(|it| &it.value.versions).map(|it| &it.schema);
-    let referenced = BTreeSet::from_iter(schemas.flat_map(Version::referenced).map(|it| it.0));
-    let unknown = Vec::from_iter(referenced.into_iter().filter(|it| !known.contains(it)));
     present.retain(|(name, _), it| {
         options.prefix().has_subject(name)
             && options.prunes(name)
@@ -62,13 +58,6 @@ pub(in crate::cli::apply) async fn plan(
         rehearsal.load_settings(remote, Some(name)).await?;
     }
     let mut planner = Planner::run(wanted, rehearsal, options.prune);
-    // A reference may also name an alias, so only a refusal shows that the subject is needed.
-    for name in unknown {
-        if planner.plan.problems.iter().any(|it| it.contains(&format!("'{name}'"))) {
-            let cause = format!("subject {name} does not exist, or this user may not describe it");
-            planner.plan.warnings.push(cause);
-        }
-    }
     planner.prune(&present, topics);
     Ok(planner.plan)
 }
@@ -93,14 +82,28 @@ impl<'a> Planner<'a> {
             let before = index.checked_sub(1).map(|it| (name, it));
             references.filter_map(|it| this.entry_of(it)).chain(before).collect()
         });
-        let mut added = BTreeSet::new();
+        let (mut added, mut unknown) = (BTreeSet::new(), BTreeSet::new());
         for entry in order {
             match this.version(entry, &mut added) {
                 Ok(number) => _ = this.numbers.insert(entry, number),
-                Err(reason) => this.refuse(entry.0, this.line(entry), &reason),
+                Err(reason) => {
+                    this.refuse(entry.0, this.line(entry), &reason);
+                    let referenced = this.at(entry).schema.referenced().map(|it| it.0);
+                    unknown.extend(referenced.filter(|it| this.is_unknown(it)));
+                }
             }
         }
+        this.plan.warnings.extend(unknown.iter().map(|name| {
+            format!("subject {name} does not exist, or this user may not describe it")
+        }));
         this
+    }
+
+    /// Whether neither the file nor the registry has the subject `name`.
+    fn is_unknown(&mut self, name: &str) -> bool {
+        let versions = Call::get(path("subjects", Some(name)) + "/versions?deleted=true");
+        !self.wanted.contains_key(name)
+            && self.rehearsal.ask::<Value>(&versions).is_err_and(|it| it.is(Code::NoSubject))
     }
 
     fn at(&self, (name, index): Entry<'_>) -> &'a Wanted {
