@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use kontiki_control::controller::{ControllerReply, ControllerRequest, CreatableTopic, Refusal};
-use kontiki_protocol::protocol::ErrorCode;
+use kontiki_control::controller::{
+    ControllerCall, ControllerReply, ControllerRequest, CreatableTopic, Refusal,
+};
+use kontiki_protocol::protocol::native::{Frame, Kind};
+use kontiki_protocol::protocol::{ErrorCode, RefusalReason};
 use kontiki_protocol::types::{NodeId, Uuid};
 use tokio::task::JoinHandle;
 
@@ -250,4 +253,33 @@ async fn a_registration_replaces_only_the_process_that_was_probed_for_it() {
         assert_eq!(holder(), Some(winner.incarnation));
         assert!(matches!(node.submit(registration(&loser)).await, Ok(Ok(_))), "a new probe");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_reason_of_a_refusal_reaches_the_node_that_asked() {
+    let cluster = Cluster::started(3).await;
+    let beats = unfenced(&cluster, &[1, 2, 3]).await;
+    let create = |name: &str, id| {
+        let topic = CreatableTopic {
+            name: name.to_owned(),
+            topic_id: Uuid([id; 16]),
+            partition_count: 1,
+            replication_factor: 1,
+            assignments: Default::default(),
+            configs: Vec::new(),
+        };
+        ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false }
+    };
+    let follower = cluster.node(cluster.follower().await);
+    follower.submit(create("a.b", 7)).await.expect("answered").expect("accepted");
+    let reply = follower.submit(create("a_b", 8)).await.expect("answered");
+    let Ok(ControllerReply::CreateTopics { results, .. }) = reply else { panic!("{reply:?}") };
+    let reason = RefusalReason::NameCollision { name: "a_b".into(), existing: Some("a.b".into()) };
+    assert_eq!(results, [Err(reason.clone().into())]);
+
+    let frame = Frame::new(Kind::Controller, 1, &ControllerCall::new("test", create("a_b", 8)));
+    let leader = cluster.node(cluster.leader().await);
+    let sent = leader.quorum.on_frame(Some(hello(&follower.identity)), frame).await.expect("answered");
+    assert_eq!(sent.payload, kontiki_protocol::codec::encode(&vec![Some(reason)]));
+    beats.iter().for_each(JoinHandle::abort);
 }

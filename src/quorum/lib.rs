@@ -75,7 +75,7 @@ use self::membership::members::Silent;
 use self::network::Moved;
 use self::transport::Transport;
 use crate::controller::bridge_8::{read_call, write_reply};
-use crate::controller::{ControllerCall, ControllerReply, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, Refusal, reasons};
 use crate::metadata::{MetadataBatch, MetadataImage};
 use crate::net::{BoxFuture, Identity, Reply};
 use crate::protocol::native::{
@@ -319,7 +319,9 @@ impl Quorum {
                 Kind::Controller if !frame.payload.is_empty() => inner.on_carrier(from, &frame).await,
                 Kind::Controller => {
                     let (call, form) = read_call(frame.body().map_err(malformed)?);
-                    Ok(Reply::new(&write_reply(inner.on_call(call).await?, form)))
+                    let mut reply = write_reply(inner.on_call(call).await?, form);
+                    let payload = reasons::detach(&mut reply, inner.images.borrow().form()).into();
+                    Ok(Reply { payload, ..Reply::new(&reply) })
                 }
                 Kind::Work => inner.on_work_call(from, &frame.body().map_err(malformed)?),
                 Kind::Inquiry => Ok(Reply::new(&inner.on_inquiry(frame.body().map_err(malformed)?).await?)),

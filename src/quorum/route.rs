@@ -13,7 +13,7 @@ use super::controller_loop::{Answer, Event, Unanswered};
 use super::raft::Member;
 use super::{Error, Inner};
 use crate::controller::formats::require_level;
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal, bridge_8};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal, bridge_8, reasons};
 use crate::net::BoxFuture;
 use crate::net;
 use crate::protocol::ErrorCode;
@@ -195,8 +195,9 @@ impl Inner {
         within: Duration,
     ) -> Result<Reply, net::Error> {
         let sent = bridge_8::write_call(call, self.identity.form());
-        let reply = self.transport.call(address, Kind::Controller, &sent, Bytes::new(), within).await?;
-        Ok(bridge_8::read_reply(&call.request, reply))
+        let (reply, payload) =
+            self.transport.exchange(address, Kind::Controller, &sent, Bytes::new(), within).await?;
+        Ok(bridge_8::read_reply(&call.request, reasons::attach(reply, &payload)?))
     }
 
     /// Completes when a node leads that is not among `from`.

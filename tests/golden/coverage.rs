@@ -32,8 +32,8 @@ const JSON_MODULES: [&str; 18] = [
 ];
 /// The types that need no golden bytes: `Outcome` never leaves its process, the two wrappers add no bytes, only
 /// tests send `Unfinalized`, and the others are encoded as another type.
-const WITHOUT_LAYOUT: [&str; 7] =
-    ["Outcome", "Proposal", "Frozen", "Unfinalized", "AbsenceReason", "Features", "Numbered"];
+const WITHOUT_LAYOUT: [&str; 6] =
+    ["Outcome", "Proposal", "Frozen", "Unfinalized", "Features", "Numbered"];
 
 #[test]
 fn every_stored_or_sent_type_has_golden_bytes() {

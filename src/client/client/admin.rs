@@ -427,7 +427,8 @@ impl Admin {
                         left,
                     );
                     let sent = Instant::now();
-                    match asked.await.map(|(reply, _)| bridge_8::read_reply(&call.request, reply)) {
+                    let replied = asked.await.map(|(reply, _)| bridge_8::read_reasons(reply));
+                    match replied.map(|reply| bridge_8::read_reply(&call.request, reply)) {
                         Ok(Ok(reply)) => {
                             if once.is_some() {
                                 self.cluster.follow_answer(address, sent.elapsed(), deadline).await;

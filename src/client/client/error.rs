@@ -124,7 +124,7 @@ impl Error {
 
 impl From<PartitionError> for Error {
     fn from(error: PartitionError) -> Self {
-        Self::Refused(Refusal { code: error.code, message: error.message })
+        Self::Refused(Refusal::new(error.code, error.message))
     }
 }
 

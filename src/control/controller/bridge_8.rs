@@ -5,6 +5,7 @@
 //! | a numbered request | a `ReportOffline` without a node id, which no Kafka API or HTTP route can produce |
 //! | its reply | an `OperationReply::Stop` |
 //! | the read barrier | an empty `AlterConfigs` that is only validated |
+//! | the reason of a refusal | its sentence |
 //! | a client metrics subscription | a topic; see [`level_8`] |
 //!
 //! Invariant: no other file knows the carriers. Every call and reply passes through here when it is sent, received or
@@ -18,6 +19,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 
 use super::barrier::ReadBarrier;
+use super::reasons::refusals;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, OperationReply, Refusal,
     ReportOfflineRequest, StopCheck,
@@ -116,6 +118,14 @@ pub fn read_reply(request: &ControllerRequest, reply: Reply) -> Reply {
         }
         reply => Ok(reply),
     }
+}
+
+/// Gives each refusal of `reply` the reason that its sentence states.
+pub fn read_reasons(mut reply: Reply) -> Reply {
+    for refusal in refusals(&mut reply) {
+        refusal.reason = level_8::reasons::refusal_reason(refusal).map(Box::new);
+    }
+    reply
 }
 
 #[cfg(test)]

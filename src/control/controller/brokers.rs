@@ -6,9 +6,8 @@
 
 use super::sweep::Sweep;
 use super::{ControllerReply, Decision, DecisionContext, Liveness, Refusal, RegisterBrokerRequest};
-use crate::metadata::reasons::AbsenceReason;
 use crate::metadata::{
-    BrokerChangeRecord, BrokerImage, MetadataImage, MetadataRecord, RegisterBrokerRecord,
+    AbsenceReason, BrokerChangeRecord, BrokerImage, MetadataImage, MetadataRecord, RegisterBrokerRecord,
 };
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, DirectoryId, MetadataIndex, NodeId};
@@ -90,13 +89,13 @@ fn with_unread_directories(
 
 /// Whether the log directories name an earlier registration than the last one that served. A broker records its
 /// registration there before it asks to be unfenced.
-fn is_rolled_back(
+pub(super) fn is_rolled_back(
     image: &MetadataImage,
     known: &BrokerImage,
     request: &RegisterBrokerRequest,
 ) -> bool {
     let absence = image.absences.get(&known.registration.node_id);
-    let never_served = absence.is_some_and(|it| matches!(it.because, AbsenceReason::Registered { .. }));
+    let never_served = absence.is_some_and(|it| it.reason == AbsenceReason::Registered);
     let named = request.previous_broker_epoch;
     named != BrokerEpoch::NONE && named < known.broker_epoch && !never_served
 }

@@ -3,8 +3,8 @@
 use super::Refusal;
 use super::brokers::{change, is_leaderless, leave, unregistered};
 use super::sweep::Sweep;
-use crate::metadata::reasons::RefusalReason;
 use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::protocol::RefusalReason;
 use crate::types::{NodeId, TopicPartition};
 
 /// Starts a drain: a controlled shutdown of the broker that an operator asks for. Unless forced, refuses one that would

@@ -116,7 +116,7 @@ fn a_cluster_never_finalizes_by_itself() {
 #[test]
 fn finalizing_names_old_nodes_and_unregistered_members() {
     let mut controller = Controller::founded_at(OLD, &[NEW, OLD]);
-    let Refusal { code, message } = controller.finalize(NEW).unwrap_err();
+    let Refusal { code, message, .. } = controller.finalize(NEW).unwrap_err();
     assert_eq!(code, ErrorCode::InvalidUpdateVersion);
     assert!(message.contains("node 2 supports only up to level 8"), "{message}");
     assert!(message.contains("node 3 is a quorum member but is not registered"), "{message}");
@@ -150,7 +150,7 @@ fn a_finalized_level_is_permanent_and_shuts_old_binaries_out() {
 #[test]
 fn what_needs_a_newer_level_is_refused_until_it_is_finalized() {
     let mut controller = Controller::upgraded();
-    let Refusal { code, message } = require_level(&controller.image, NEW).unwrap_err();
+    let Refusal { code, message, .. } = require_level(&controller.image, NEW).unwrap_err();
     assert_eq!(code, ErrorCode::UnsupportedVersion);
     assert!(message.contains("`kontiki cluster upgrade finalize`"), "{message}");
     controller.finalize(NEW).unwrap();

@@ -8,5 +8,6 @@ fn controller_calls_match_their_golden_bytes() {
     Golden::new("controller")
         .with::<ControllerCall>("ControllerCall")
         .with::<Result<ControllerReply, Refusal>>("ControllerReply")
+        .with::<super::reasons::Reasons>("Reasons")
         .check();
 }

@@ -6,6 +6,8 @@
 //! Invariant: no tokio, no clock, no randomness, no `HashMap` iteration, no I/O. Nothing here changes an image that
 //! anybody else sees.
 
+#[cfg(test)]
+mod absences_test;
 mod barrier;
 pub mod bridge_8;
 mod brokers;
@@ -39,6 +41,7 @@ mod placement;
 mod preferred;
 mod producer_ids;
 pub mod protection;
+pub mod reasons;
 mod reassignment;
 mod request;
 pub mod roles;
@@ -199,12 +202,12 @@ fn decide_once(
     let Some(id) = call.once else { return decide_call(image, context, call) };
     if let Some((_, reply)) = image.answers.iter().find(|(known, _)| *known == id) {
         mark!("a change comes twice");
-        let reply = bridge_8::read_reply(&call.request, stored_reply(reply, ANSWER_SIZE_MAX as u64)?);
+        let reply = bridge_8::read_reply(&call.request, reasons::read_answer(reply)?);
         return Ok(Decision { records: Vec::new(), reply });
     }
     let decided = decide_call(image, context, call);
     let mut decision = decided.unwrap_or_else(Decision::refused);
-    let reply = codec::encode(&bridge_8::write_reply(decision.reply.clone(), image.form()));
+    let reply = reasons::write_answer(decision.reply.clone(), image.form());
     if reply.len() > ANSWER_SIZE_MAX {
         let reason = "the answer would be too large to be remembered; ask for less at a time";
         return Err(Refusal::new(ErrorCode::InvalidRequest, reason));

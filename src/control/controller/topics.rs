@@ -12,13 +12,12 @@ use super::{
     DeletedTopic, RECORDS_MAX, Refusal, TopicSelector,
 };
 use crate::metadata::config::validate_topic;
-use crate::metadata::reasons::RefusalReason;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{
     LeaderRecovery, MetadataImage, MetadataRecord, PartitionImage, PartitionRecord, TopicImage,
     TopicRecord,
 };
-use crate::protocol::ErrorCode;
+use crate::protocol::{ErrorCode, RefusalReason};
 use crate::types::probes::regressed;
 use crate::types::random::Seeded;
 use crate::types::repeats::repeated;

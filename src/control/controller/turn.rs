@@ -9,8 +9,7 @@ use super::{
     OperationReply, Refusal, TopicSelector, decide, formats, throttles, topics,
 };
 use crate::metadata::change_notes::{may_have_notes, notes};
-use crate::metadata::reasons::AbsenceReason;
-use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, ReplayError, batch_version};
+use crate::metadata::{Absence, Cause, MetadataBatch, MetadataImage, MetadataRecord, ReplayError, batch_version};
 use crate::protocol::ErrorCode;
 use crate::types::random::Seeded;
 use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TopicIdPartition};
@@ -299,8 +298,7 @@ fn cause(image: &MetadataImage, request: &DecisionRequest, record_count: usize) 
             (principal.clone(), describe(image, request))
         }
         DecisionRequest::Fence { node_id, cause, .. } => {
-            let fenced = AbsenceReason::Fenced { node_id: *node_id, cause: cause.to_string() };
-            (controller(), fenced.to_string())
+            (controller(), Absence::fencing_summary(*node_id, cause))
         }
         DecisionRequest::Unfence { node_id, .. } => {
             (controller(), format!("unfence broker {node_id}"))
@@ -330,8 +328,9 @@ fn describe(image: &MetadataImage, request: &ControllerRequest) -> String {
         }
         ControllerRequest::RegisterBroker(request) => {
             let node_id = request.registration.node_id;
-            let after_clean_stop = request.previous_broker_epoch != BrokerEpoch::NONE;
-            AbsenceReason::Registered { node_id, after_clean_stop }.to_string()
+            let is_clean = request.previous_broker_epoch != BrokerEpoch::NONE;
+            let remark = if is_clean { "" } else { ", not after a clean stop" };
+            format!("register broker {node_id}{remark}")
         }
         ControllerRequest::Heartbeat(request) => format!("heartbeat of broker {}", request.node_id),
         ControllerRequest::AlterPartition(request) => {

@@ -5,7 +5,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::reasons::{AbsenceReason, Repair, ReplicaFault};
+use super::reasons::{Repair, ReplicaFault};
 use super::{LeaderRecovery, MetadataImage, PartitionImage, RECOVERY_TIMEOUT};
 use crate::types::{NodeId, TimestampMs, TopicIdPartition};
 
@@ -209,10 +209,7 @@ impl Subject<'_> {
         };
         let mut absences = Vec::new();
         if broker.fenced {
-            let cause = self.image.absences.get(&node_id).map(|absence| match &absence.because {
-                AbsenceReason::Fenced { cause, .. } => cause.clone(),
-                other => other.to_string(),
-            });
+            let cause = self.image.absences.get(&node_id).map(|absence| absence.cause(node_id));
             absences.push(match cause.filter(|cause| !cause.is_empty()) {
                 Some(cause) => format!("broker {node_id} is fenced ({cause})"),
                 None => format!("broker {node_id} is fenced: it is down or unreachable"),
@@ -498,8 +495,8 @@ mod tests {
             in_controlled_shutdown: None,
         };
         apply(&mut image, vec![MetadataRecord::BrokerChange(fence)]);
-        let because = "fence broker 3: no heartbeat for 700 ms".to_owned().into();
-        image.absences.insert(NodeId(3), crate::metadata::Absence { since_ms: 0, because });
+        let because = "fence broker 3: no heartbeat for 700 ms".to_owned();
+        image.absences[&NodeId(3)].because = because;
         let replicas = image.explain("t", 0, &nodes(&[1, 2, 3])).unwrap().replicas;
         assert_eq!(replicas[2].reasons[0], "broker 3 is fenced (no heartbeat for 700 ms)");
     }

@@ -29,6 +29,7 @@ fn snapshots_match_their_golden_bytes() {
     golden
         .with_bytes("Finalized", "an empty image at level 2", &bytes)
         .with::<ImageV1>("ImageV1")
+        .with::<super::AbsenceReason>("AbsenceReason")
         .with::<Vec<super::tables::TableId>>("TableId")
         .with_bytes("SnapshotV9", &newest.text, &crate::codec::encode(&newest.value))
         .check();

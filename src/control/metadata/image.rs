@@ -7,7 +7,6 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::reasons::AbsenceReason;
 use super::record::{OfflineImage, PartitionImage, RegisterBrokerRecord};
 use super::tables::Tables;
 use crate::types::{
@@ -56,7 +55,31 @@ pub(super) const ANSWERS_SIZE_MAX: usize = 16 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Absence {
     pub since_ms: TimestampMs,
-    pub because: AbsenceReason,
+    /// The summary of the request that began it, for people. Empty if the batch names none.
+    pub because: String,
+    #[serde(skip)]
+    pub reason: AbsenceReason,
+}
+
+/// The record with which the absence of a broker began.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AbsenceReason {
+    #[default]
+    Fenced,
+    /// The broker has registered, and has not served under that registration yet.
+    Registered,
+}
+
+impl Absence {
+    /// The summary of the controller's own decision to fence a broker.
+    pub fn fencing_summary(node_id: NodeId, cause: &str) -> String {
+        format!("fence broker {node_id}: {cause}")
+    }
+
+    /// The summary, for a sentence that says already that the broker is fenced.
+    pub fn cause(&self, node_id: NodeId) -> &str {
+        self.because.strip_prefix(&Self::fencing_summary(node_id, "")).unwrap_or(&self.because)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

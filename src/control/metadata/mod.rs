@@ -52,7 +52,7 @@ pub use explain::{Explanation, PartitionState, ReplicaVerdict};
 pub use features::Features;
 pub use format_level::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN};
 pub use format_level::{KAFKA_FORMAT_FEATURE, batch_version};
-pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};
+pub use image::{Absence, AbsenceReason, BrokerImage, MetadataImage, TopicImage};
 pub use internal_topic::{InternalTopic, partition_of};
 pub use record::*;
 pub(crate) use recovery::RECOVERY_TIMEOUT;

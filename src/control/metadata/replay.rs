@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
+use super::format::history::absence_reason;
 use super::format::image::BrokerV1;
 use super::image::{ANSWERS_MAX, ANSWERS_SIZE_MAX};
 use super::shared_states::SharedStates;
@@ -98,7 +99,8 @@ impl MetadataImage {
                 _ => continue,
             };
             if is_away {
-                let absence = Absence { since_ms: self.time_ms, because: because.to_owned().into() };
+                let reason = absence_reason(batch, record, because);
+                let absence = Absence { since_ms: self.time_ms, because: because.to_owned(), reason };
                 self.absences.insert(node_id, absence);
             } else {
                 self.absences.remove(&node_id);

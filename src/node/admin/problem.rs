@@ -118,7 +118,7 @@ impl Problem {
 
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
-        let Refusal { code, message } = refusal;
+        let Refusal { code, message, .. } = refusal;
         Self { code: Some(code), ..Self::new(status_of(code), message) }
     }
 }
@@ -136,6 +136,7 @@ impl From<Error> for Problem {
             Error::Refused(Refusal {
                 code: code @ ErrorCode::SaslAuthenticationFailed,
                 message,
+                ..
             }) => {
                 let detail = format!(
                     "this node {message}; check the sasl.jaas.config of its inter-broker listener"

@@ -9,6 +9,8 @@ mod error_encoding;
 pub mod kafka;
 pub mod native;
 mod refusal;
+mod refusal_reason;
 
 pub use error_code::ErrorCode;
 pub use refusal::Refusal;
+pub use refusal_reason::{Breach, RefusalReason};

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::ErrorCode;
 use super::envelope::Error;
+use super::{ErrorCode, RefusalReason};
 use crate::types::quota::Exceeded;
 
 /// A rejected request: the exact Kafka error code and a human-readable message.
@@ -12,11 +12,15 @@ use crate::types::quota::Exceeded;
 pub struct Refusal {
     pub code: ErrorCode,
     pub message: String,
+    /// Set where code acts on why the controller has refused. It is not part of a refusal's bytes, which every client
+    /// reads; nodes send it beside the controller's reply.
+    #[serde(skip)]
+    pub reason: Option<Box<RefusalReason>>,
 }
 
 impl Refusal {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), reason: None }
     }
 }
 

@@ -5,8 +5,7 @@
 //! another release.
 
 use crate::controller::{ControllerRequest, OperationRequest, Refusal, check_topic_name};
-use crate::metadata::reasons::RefusalReason;
-use crate::protocol::ErrorCode;
+use crate::protocol::{ErrorCode, RefusalReason};
 
 /// Hides names in the refusals of one request.
 pub(super) struct Hiding<F> {
@@ -57,7 +56,7 @@ impl<F: Fn(&str) -> bool> Hiding<F> {
     }
 
     fn of_known(&self, refusal: &Refusal) -> Option<Refusal> {
-        let mut reason = RefusalReason::of(refusal)?;
+        let mut reason = *refusal.reason.clone()?;
         match &mut reason {
             RefusalReason::NameCollision { existing, .. } => {
                 existing.take_if(|it| !(self.may_describe)(it));
@@ -105,6 +104,8 @@ mod tests {
         let open = collision("open_a", Some("open.a"));
         assert_eq!(shown("open_a", open.clone()), open);
         assert_eq!(shown("a_b", collision("a_b", Some("a.b"))), collision("a_b", None));
+        let with_reason = Refusal { message: "too close".to_owned(), ..open.clone() };
+        assert_eq!(shown("open_a", with_reason), open);
         let reworded = Refusal::new(ErrorCode::InvalidTopicException, "a_b is too close to a.b");
         assert_eq!(shown("a_b", reworded.clone()), collision("a_b", None));
         assert_eq!(Err(shown("a b", reworded)), check_topic_name("a b"));

@@ -204,10 +204,12 @@ impl Service {
             ));
         };
         let transfer = ControllerRequest::TransferController { node_id: successor.node_id };
-        self.submit(context, transfer, timeout).await.map_err(|Refusal { code, message }| {
-            let message = format!("active controller {node_id} cannot hand over: {message}");
-            Refusal::new(code, message)
-        })?;
+        self.submit(context, transfer, timeout).await.map_err(
+            |Refusal { code, message, .. }| {
+                let message = format!("active controller {node_id} cannot hand over: {message}");
+                Refusal::new(code, message)
+            },
+        )?;
         let has_moved = |view: &QuorumProgress| view.leader_id != Some(node_id);
         self.settled(context, view, has_moved, timeout).await.map(drop)
     }

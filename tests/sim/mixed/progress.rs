@@ -108,7 +108,7 @@ impl Cluster {
         let Some(controller) = self.controller() else { return Ok(false) };
         let (findings, image) = (controller.quorum().own_findings(), controller.quorum().image());
         let blamed = findings.into_iter().filter(|it| it.is_blamed).map(|it| (it.node, it.cause));
-        let fenced = image.absences.iter().map(|(node, it)| (*node, it.because.to_string()));
+        let fenced = image.absences.iter().map(|(node, it)| (*node, it.because.clone()));
         let named: BTreeMap<_, _> = fenced.chain(blamed).collect();
         match named.iter().find(|(node, _)| **node != victim) {
             Some((_, cause)) => Err(format!("truth: a healthy node is blamed: {cause}")),

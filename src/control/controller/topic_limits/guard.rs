@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use crate::controller::Refusal;
 use crate::controller::protection::{resource_changed_in, with_records};
 use crate::metadata::protection::Scope;
-use crate::metadata::reasons::{Breach, RefusalReason};
 use crate::metadata::topic_limits::{FOREVER, LimitKind, Limits, retention_text};
 use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::protocol::{Breach, RefusalReason};
 use crate::types::text::count;
 use crate::types::{ConfigResource, NodeId, TopicIdPartition};
 
@@ -91,7 +91,7 @@ impl<'a> Guard<'a> {
 
 /// Whether a limit is the reason for `refusal`.
 pub fn is_limit_refusal(refusal: &Refusal) -> bool {
-    matches!(RefusalReason::of(refusal), Some(RefusalReason::OverLimits(_)))
+    matches!(refusal.reason.as_deref(), Some(RefusalReason::OverLimits(_)))
 }
 
 fn too_many(

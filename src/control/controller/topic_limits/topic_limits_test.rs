@@ -11,6 +11,7 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic, DiskUsage,
     MorePartitions, NewOperation, OperationRequest, Reassignment, TopicSelector,
 };
+use crate::metadata::format::level_8::reasons::refusal_reason;
 use crate::metadata::link::{Link, LinkOptions, SourceAccess, Start};
 use crate::metadata::operations::OperationGoal;
 use crate::metadata::test_support::{apply, nodes, uuid};
@@ -287,7 +288,10 @@ fn sync(world: &mut World, id: u8, partitions: usize, configs: &[(&str, &str)]) 
         configs: configs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
     };
     let (link, source_cluster_id) = ("l".to_owned(), "source".to_owned());
-    send(world, &SyncTopics { link, source_cluster_id, topics: vec![topic] })?.remove(0)
+    let verdict =
+        send(world, &SyncTopics { link, source_cluster_id, topics: vec![topic] })?.remove(0);
+    // A refusal inside a numbered reply has only its sentence.
+    verdict.map_err(|it| refusal_reason(&it).map_or(it, Refusal::from))
 }
 
 #[test]

@@ -6,7 +6,9 @@
 use super::image::SnapshotV9;
 use super::level_8;
 use crate::codec;
-use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage, PartitionImage};
+use crate::metadata::{
+    AbsenceReason, FORMAT_LEVEL_MAX, MetadataBatch, MetadataImage, MetadataRecord, PartitionImage,
+};
 use crate::protocol::envelope::{Form, Schema};
 use crate::types::NodeId;
 
@@ -48,6 +50,22 @@ impl MetadataImage {
         }
         let stored = codec::decode::<SnapshotV9>("image", body, body.len() as u64);
         stored.map_err(|error| error.to_string())?.thaw()
+    }
+}
+
+/// The reason of the absence that `record` of `batch` begins. Up to level 8 the `summary` of its request decides, because
+/// a snapshot keeps nothing else.
+pub(in crate::metadata) fn absence_reason(
+    batch: &MetadataBatch,
+    record: &MetadataRecord,
+    summary: &str,
+) -> AbsenceReason {
+    match record {
+        _ if batch.version <= level_8::LEVEL.unsigned_abs() => {
+            level_8::read::absence_reason(summary)
+        }
+        MetadataRecord::RegisterBroker(_) => AbsenceReason::Registered,
+        _ => AbsenceReason::Fenced,
     }
 }
 

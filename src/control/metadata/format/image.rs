@@ -13,8 +13,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::metadata::shared_states::SharedStates;
 use crate::metadata::tables::{TableId, Tables};
 use crate::metadata::{
-    Absence, BrokerImage, Features, LeaderRecovery, MetadataImage, OfflineImage, PartitionImage,
-    RegisterBrokerRecord, TopicImage,
+    Absence, AbsenceReason, BrokerImage, Features, LeaderRecovery, MetadataImage, OfflineImage,
+    PartitionImage, RegisterBrokerRecord, TopicImage,
 };
 use crate::types::{
     BrokerEpoch, ConfigResource, Endpoints, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition,
@@ -26,6 +26,7 @@ use crate::types::{
 pub(in crate::metadata) struct SnapshotV9 {
     image: ImageV1,
     tables: Vec<(TableId, Vec<RowV9>)>,
+    absence_reasons: BTreeMap<NodeId, AbsenceReason>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -40,12 +41,13 @@ impl SnapshotV9 {
     pub(in crate::metadata) fn freeze(image: &MetadataImage) -> Self {
         let row = |(key, value): (&[u8], &[u8])| RowV9 { key: key.to_vec(), value: value.to_vec() };
         let tables = image.tables.encoded().map(|(id, rows)| (id, rows.map(row).collect()));
-        Self { image: ImageV1::freeze(image), tables: tables.collect() }
+        let absence_reasons = image.absences.iter().map(|(id, it)| (*id, it.reason)).collect();
+        Self { image: ImageV1::freeze(image), tables: tables.collect(), absence_reasons }
     }
 
-    /// Fails, with the reason, for a row that replay would refuse.
+    /// Fails, with the reason, for a row that replay would refuse, or an absence without a reason.
     pub(in crate::metadata) fn thaw(self) -> Result<MetadataImage, String> {
-        let mut image = self.image.thaw();
+        let mut image = self.image.thaw(|id, _| self.absence_reasons.get(&id).copied())?;
         for (id, rows) in self.tables {
             rows.into_iter().try_for_each(|row| image.put_encoded_row(id, &row.key, &row.value))?;
         }
@@ -53,7 +55,7 @@ impl SnapshotV9 {
     }
 }
 
-/// An image without its tables.
+/// An image without its tables and the reasons of its absences.
 #[derive(Serialize, Deserialize)]
 pub(in crate::metadata) struct ImageV1 {
     index: u64,
@@ -178,14 +180,23 @@ impl ImageV1 {
                 replicas: offline.replicas.clone(),
             }),
             unclean: to_pairs(&image.unclean, Clone::clone),
-            absences: to_pairs(&image.absences, |it| (it.since_ms, it.because.to_string())),
+            absences: to_pairs(&image.absences, |it| (it.since_ms, it.because.clone())),
             answers: image.answers.iter().cloned().collect(),
         }
     }
 
-    pub(in crate::metadata) fn thaw(self) -> MetadataImage {
+    /// `reason_of` gets the broker and the summary of each absence.
+    pub(in crate::metadata) fn thaw(
+        self,
+        reason_of: impl Fn(NodeId, &str) -> Option<AbsenceReason>,
+    ) -> Result<MetadataImage, String> {
+        let absences = self.absences.into_iter().map(|(id, (since_ms, because))| {
+            let reason = reason_of(id, &because)
+                .ok_or_else(|| format!("the absence of broker {id} has no reason"))?;
+            Ok((id, Absence { since_ms, because, reason }))
+        });
         let mut states = SharedStates::default();
-        MetadataImage {
+        Ok(MetadataImage {
             index: self.index,
             batch_index: self.batch_index,
             batch_count: self.batch_count,
@@ -206,12 +217,9 @@ impl ImageV1 {
                 Arc::new(OfflineImage { directories, replicas })
             }),
             unclean: self.unclean.into_iter().collect(),
-            absences: to_map(self.absences, |(since_ms, text)| Absence {
-                since_ms,
-                because: text.into(),
-            }),
+            absences: absences.collect::<Result<_, String>>()?,
             answers: Arc::new(self.answers.into()),
-        }
+        })
     }
 }
 

@@ -10,7 +10,7 @@ use crate::codec;
 use crate::metadata::envelope::RowChange;
 use crate::metadata::format::image::ImageV1;
 use crate::metadata::tables::TableId;
-use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord};
+use crate::metadata::{AbsenceReason, MetadataBatch, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::Sealed;
 use crate::types::ConfigResource;
 
@@ -52,6 +52,14 @@ fn row_change(stored: &ConfigResource, key: &str, value: Option<&str>) -> Option
     Some(RowChange { table, key: BASE64.decode(key).ok()?, row })
 }
 
+/// `summary` is that of the request with which an absence began.
+pub(in crate::metadata::format) fn absence_reason(summary: &str) -> AbsenceReason {
+    match summary.starts_with("register broker") {
+        true => AbsenceReason::Registered,
+        false => AbsenceReason::Fenced,
+    }
+}
+
 /// Reads the body of a snapshot. Version 1 ends before `offline`, version 2 before `unclean` and `absences`, and version
 /// 3 before `answers`. The error gives the reason.
 pub(in crate::metadata) fn snapshot(version: u16, body: &[u8]) -> Result<MetadataImage, String> {
@@ -66,7 +74,7 @@ pub(in crate::metadata) fn snapshot(version: u16, body: &[u8]) -> Result<Metadat
         body.to_mut().extend(codec::encode::<[u8]>(&[]));
     }
     let stored = codec::decode("image", &body, body.len() as u64).map_err(|it| it.to_string())?;
-    let mut image = ImageV1::thaw(stored);
+    let mut image = ImageV1::thaw(stored, |_, summary| Some(absence_reason(summary)))?;
     for (stored, entries) in std::mem::take(&mut image.configs) {
         let Some(table) = table(&stored) else {
             image.configs.insert(resource(&stored).unwrap_or(stored), entries);

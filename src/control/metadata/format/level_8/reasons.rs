@@ -1,15 +1,13 @@
 //! Reads a typed reason from its sentence, which is all that format level 8 stores and sends of it.
 //!
 //! Invariant: a reason is returned only if it gives exactly the text that it was read from. So the conversion loses
-//! nothing, which the digest of the metadata relies on, and a text with other words is never half understood.
+//! nothing, and a text with other words is never half understood.
 
 use std::fmt::Display;
 
-use crate::metadata::reasons::{
-    AbsenceReason, Breach, NoteReason, RefusalReason, Repair, ReplicaFault,
-};
+use crate::metadata::reasons::{NoteReason, Repair, ReplicaFault};
 use crate::protocol::native::WireError;
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{Breach, ErrorCode, Refusal, RefusalReason};
 use crate::types::{NodeId, TopicPartition};
 
 /// The first of `candidates` whose sentence is `text`.
@@ -26,14 +24,12 @@ fn node(text: &str) -> Option<NodeId> {
     text.parse().ok().map(NodeId)
 }
 
-impl RefusalReason {
-    /// `None` for a refusal that has no typed reason, or whose names are hidden already.
-    pub fn of(refusal: &Refusal) -> Option<Self> {
-        let text = &*refusal.message;
-        let candidates =
-            [name_collision(text), last_in_sync_replica(text), stops_writes(text), breaches(text)];
-        exact(text, candidates).filter(|it| it.code() == refusal.code)
-    }
+/// `None` for a refusal that has no typed reason, or whose names are hidden already.
+pub fn refusal_reason(refusal: &Refusal) -> Option<RefusalReason> {
+    let text = &*refusal.message;
+    let candidates =
+        [name_collision(text), last_in_sync_replica(text), stops_writes(text), breaches(text)];
+    exact(text, candidates).filter(|it| it.code() == refusal.code)
 }
 
 fn name_collision(text: &str) -> Option<RefusalReason> {
@@ -65,26 +61,6 @@ fn breaches(text: &str) -> Option<RefusalReason> {
         Some(Breach { problem: problem.to_owned(), easing: easing.strip_suffix('`')?.to_owned() })
     });
     each.collect::<Option<_>>().map(RefusalReason::OverLimits)
-}
-
-impl From<String> for AbsenceReason {
-    fn from(text: String) -> Self {
-        let registered = text.strip_prefix("register broker ").and_then(|rest| {
-            let (id, remark) = rest.split_once(',').unwrap_or((rest, ""));
-            Some(Self::Registered { node_id: node(id)?, after_clean_stop: remark.is_empty() })
-        });
-        let fenced = text.strip_prefix("fence broker ").and_then(|rest| {
-            let (id, cause) = rest.split_once(": ")?;
-            Some(Self::Fenced { node_id: node(id)?, cause: cause.to_owned() })
-        });
-        exact(&text, [registered, fenced]).unwrap_or(Self::Other(text))
-    }
-}
-
-impl From<AbsenceReason> for String {
-    fn from(reason: AbsenceReason) -> Self {
-        reason.to_string()
-    }
 }
 
 impl ReplicaFault {

@@ -1,11 +1,9 @@
 //! Each reason has the sentence that 0.4.0 writes and reads, and comes back from it.
 
-use super::reasons::{denial_in, refusal_as_error};
-use crate::metadata::reasons::{
-    AbsenceReason, Breach, NoteReason, RefusalReason, Repair, ReplicaFault,
-};
+use super::reasons::{denial_in, refusal_as_error, refusal_reason};
+use crate::metadata::reasons::{NoteReason, Repair, ReplicaFault};
 use crate::protocol::native::WireError;
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{Breach, ErrorCode, Refusal, RefusalReason};
 use crate::types::{NodeId, TopicPartition};
 
 const NODE: NodeId = NodeId(12);
@@ -60,28 +58,13 @@ fn refusals() {
     ];
     for (reason, code, text) in cases {
         let refusal = Refusal::new(code, text);
-        assert_eq!(Refusal::from(reason.clone()), refusal);
-        assert_eq!(RefusalReason::of(&refusal), Some(reason));
-        assert_eq!(RefusalReason::of(&Refusal::new(code, format!("{text}; see x-0"))), None);
-        assert_eq!(RefusalReason::of(&Refusal::new(ErrorCode::InvalidRequest, text)), None);
-    }
-}
-
-#[test]
-fn absences_lose_no_text() {
-    let registered =
-        |after_clean_stop| AbsenceReason::Registered { node_id: NODE, after_clean_stop };
-    let fenced = AbsenceReason::Fenced { node_id: NODE, cause: "probe: refused".to_owned() };
-    let known = [
-        (registered(true), "register broker 12"),
-        (registered(false), "register broker 12, not after a clean stop"),
-        (fenced, "fence broker 12: probe: refused"),
-    ];
-    let other = ["", "heartbeat of broker 12", "fence broker 012: x", "register broker 12, x"]
-        .map(|text| (AbsenceReason::Other(text.to_owned()), text));
-    for (reason, text) in known.into_iter().chain(other) {
-        assert_eq!(AbsenceReason::from(text.to_owned()), reason);
-        assert_eq!(crate::codec::encode(&reason), crate::codec::encode(&text.to_owned()));
+        assert_eq!(
+            crate::codec::encode(&Refusal::from(reason.clone())),
+            crate::codec::encode(&(code, text))
+        );
+        assert_eq!(refusal_reason(&refusal), Some(reason));
+        assert_eq!(refusal_reason(&Refusal::new(code, format!("{text}; see x-0"))), None);
+        assert_eq!(refusal_reason(&Refusal::new(ErrorCode::InvalidRequest, text)), None);
     }
 }
 
