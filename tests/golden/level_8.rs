@@ -142,6 +142,28 @@ async fn a_level_8_directory_opens_whole() -> Result<(), Error> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn link_commands_act_on_notes_before_and_after_the_finalization() {
+    let (mut golden, _guard) = start(|it| it).await;
+    let address = &golden.address.clone();
+    let mut source = start_source(LEVEL, SOURCE, with_authorizer).await;
+    for level in [8, 9] {
+        assert_eq!(New.json(address, "cluster upgrade status")["level"], level);
+        New.run(address, &format!("link alter old --source {SOURCE} --exclude-group g{level}"));
+        New.run(address, "link failover old --topic orders");
+        New.run(address, "topic delete orders");
+        // Only the reason of a note tells the command that this topic is selected and has no mirror.
+        New.run(address, "mirror resync orders --link old");
+        wait_for(address, "consume orders --until-end", "orders-2").await;
+        let link = New.json(address, "link describe old");
+        assert_eq!(link["configs"]["role.sync.enable"], "true", "{link}");
+        assert_eq!(link["exclude_groups"][0], format!("g{level}"), "{link}");
+        New.run(address, "cluster upgrade finalize");
+    }
+    source.stop().await;
+    golden.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_level_8_users_have_the_rights_of_their_role() {
     let (mut golden, _guard) = start(secure).await;
     for user in ["alice", "bob"] {

@@ -1,14 +1,16 @@
 //! Alters a cluster link. A changed selection of topics or groups is checked against the source in
 //! the same way as for a new link.
 
+use std::collections::BTreeMap;
+
 use super::create::{LinkSettings, invalid};
 use super::logs::is_passing;
 use super::views::{LinkView, summarised};
-use super::{Calls, cut_over, refusal, relay};
-use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
+use super::{Calls, cut_over, refusal};
+use crate::broker::link::inspect::{InspectSource, Inspection};
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::Subject;
-use crate::controller::link::{AddedChange, LinkChange};
+use crate::controller::link::{ChangeLink, LinkChange};
 use crate::metadata::link::Start;
 use crate::service::{AclOperation, RequestContext};
 use crate::{ClusterService, Result};
@@ -59,10 +61,9 @@ impl ClusterService {
                 access.bootstrap =
                     status.servers.split(',').filter_map(|it| it.parse().ok()).collect();
             }
-            let inspect =
-                InspectSource { access: access.clone(), options: None, taken_over: Vec::new() };
+            let inspect = InspectSource::new(access.clone(), None);
             let (found, known) =
-                (relay(calls.admin, &inspect).await?.cluster_id, &status.source_cluster_id);
+                (calls.inspect(&inspect).await?.cluster_id, &status.source_cluster_id);
             if found != *known {
                 return Err(invalid(format!(
                     "{} is cluster {found}, and the link's source is {known}",
@@ -72,27 +73,24 @@ impl ClusterService {
             status.servers = access.servers();
         }
         let (options, mut problems) = (status.options.clone(), Vec::new());
-        let mut added = AddedChange {
-            options: Some(options.added.clone()).filter(|it| *it != before.added),
-            ..AddedChange::default()
-        };
+        let added = Some(options.added.clone()).filter(|it| *it != before.added);
+        let mut starts = BTreeMap::new();
         if selects
-            || added.options.is_some()
+            || added.is_some()
             || (&options.excluded_topics, &options.groups)
                 != (&before.excluded_topics, &before.groups)
         {
-            let asked = InspectSource {
-                access: access.clone().unwrap_or_default(),
-                options: Some(options.clone()),
-                taken_over: Vec::new(),
+            let call = InspectSource {
+                link: Some(name.to_owned()),
+                selects,
+                ..InspectSource::new(access.clone().unwrap_or_default(), Some(options.clone()))
             };
-            let call = InspectSourceV2 { link: Some(name.to_owned()), selects, ..asked.into() };
-            let Inspection { topics, notes, adopted, .. } = match relay(calls.admin, &call).await {
+            let Inspection { topics, notes, adopted, .. } = match calls.inspect(&call).await {
                 Err(error) if !selects && is_passing(&error) => {
                     warnings.push(format!("the change was not compared with the source: {error}"));
                     Inspection::default()
                 }
-                found => found?.0,
+                found => found?,
             };
             // An older problem must not block the change that solves another.
             let is_old = |subject: &Subject| match subject {
@@ -106,7 +104,7 @@ impl ClusterService {
                 (if note.is_problem && !is_known { &mut problems } else { &mut warnings })
                     .push(note.to_string());
             }
-            added.starts.extend(
+            starts.extend(
                 topics
                     .into_iter()
                     .filter(|_| selects)
@@ -126,14 +124,11 @@ impl ClusterService {
         if !problems.is_empty() {
             return Err(refusal(&format!("link {name} was not changed"), &problems));
         }
-        let new = Vec::from_iter(added.starts.keys().cloned());
-        self.change_link_with(
-            context,
-            name,
-            (LinkChange::Alter { access, options: options.clone() }, added),
-            dry_run,
-        )
-        .await?;
+        let new = Vec::from_iter(starts.keys().cloned());
+        let change = LinkChange::Alter { access, options: options.clone() };
+        let mut request = ChangeLink::new(name, change, dry_run).with_options(added);
+        request.starts = starts;
+        self.change_link(context, request).await?;
         if dry_run {
             warnings.extend(new.iter().map(|it| format!("topic {it} would become a mirror")));
         } else if !new.is_empty() && !status.is_paused {

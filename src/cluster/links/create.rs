@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 pub use super::divergence::OnDivergence;
 use super::divergence::Rejoining;
-use super::{Calls, refusal, relay};
-use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
+use super::{Calls, refusal};
+use crate::broker::link::inspect::{InspectSource, Inspection};
 use crate::broker::link::sync::Note;
-use crate::controller::link::{AddedChange, LinkChange, check_link_name};
+use crate::controller::link::{ChangeLink, LinkChange, check_link_name};
 use crate::link::connect::{is_security_key, shown_key};
 use crate::metadata::link::{AddedOptions, LinkOptions, SourceAccess, Start};
 use crate::metadata::security::SecretBytes;
@@ -176,33 +176,27 @@ impl ClusterService {
             .filter(|it| !it.bootstrap.is_empty());
         let access = access.ok_or_else(|| invalid("give the address of the source cluster"))?;
         options.added.reversed = new.reverses.keys().cloned().collect();
-        let create = |source_cluster_id, pending, truncates| {
+        let create = |source_cluster_id, pending, dry_run| {
             let added = Some(options.added.clone()).filter(|it| *it != AddedOptions::default());
-            (
-                LinkChange::Create {
-                    access: access.clone(),
-                    source_cluster_id,
-                    options: options.clone(),
-                    pending,
-                },
-                AddedChange { options: added, truncates, ..AddedChange::default() },
-            )
+            let (access, options) = (access.clone(), options.clone());
+            let change = LinkChange::Create { access, source_cluster_id, options, pending };
+            ChangeLink::new(&new.name, change, dry_run).with_options(added)
         };
         // An existing link would otherwise be reported as a clash of each of its topics.
-        self.change_link_with(
-            context,
-            &new.name,
-            create(String::new(), BTreeMap::new(), [].into()),
-            true,
-        )
-        .await?;
-        let taken_over = new.reverses.keys().cloned().collect();
-        let asked =
-            InspectSource { access: access.clone(), options: Some(options.clone()), taken_over };
-        let (
-            Inspection { cluster_id, topics, group_count, acl_count, notes, adopted: mut pending },
+        self.change_link(context, create(String::new(), BTreeMap::new(), true)).await?;
+        let call = InspectSource {
+            taken_over: new.reverses.keys().cloned().collect(),
+            ..InspectSource::new(access.clone(), Some(options.clone()))
+        };
+        let Inspection {
+            cluster_id,
+            topics,
+            group_count,
+            acl_count,
+            notes,
+            adopted: mut pending,
             factors,
-        ) = relay(calls.admin, &InspectSourceV2::from(asked)).await?;
+        } = calls.inspect(&call).await?;
         let (problems, remarks): (Vec<Note>, Vec<Note>) =
             notes.into_iter().partition(|it| it.is_problem);
         plan.problems.extend(problems.iter().map(ToString::to_string));
@@ -220,12 +214,12 @@ impl ClusterService {
         reverses.retain(|name, _| plan.topics.iter().any(|it| it.name == *name));
         let mut rejoining =
             Box::pin(Rejoining::plan(calls.admin, &reverses, new.on_divergence)).await?;
-        pending.append(&mut rejoining.change.starts);
+        pending.append(&mut rejoining.starts);
         plan.problems.append(&mut rejoining.problems);
         plan.warnings.append(&mut rejoining.warnings);
         for topic in &mut plan.topics {
             match pending.get(&topic.name) {
-                _ if rejoining.change.truncates.contains(&topic.name) => topic.action = "truncate",
+                _ if rejoining.truncates.contains(&topic.name) => topic.action = "truncate",
                 Some(Start::Adopt { .. }) => topic.action = "continue",
                 Some(_) => topic.action = "replace",
                 None if options.creates_topics => {}
@@ -240,13 +234,9 @@ impl ClusterService {
             return Err(refusal(&format!("link {} was not created", new.name), &plan.problems));
         }
         rejoining.rewind_groups(calls.admin).await?;
-        self.change_link_with(
-            context,
-            &new.name,
-            create(cluster_id, pending, rejoining.change.truncates),
-            false,
-        )
-        .await?;
+        let mut request = create(cluster_id, pending, false);
+        request.truncates = rejoining.truncates;
+        self.change_link(context, request).await?;
         match &calls.await_topics(&[]).await?[..] {
             [] => Ok(plan),
             problems => Err(refusal(

@@ -12,7 +12,7 @@ use super::{Calls, EFFECT_WITHIN, Ends, POLL, concerns, refusal};
 use crate::broker::link::questions::Question;
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::broker::link::sync::SyncStatus;
-use crate::controller::link::{LinkChange, topic_flags};
+use crate::controller::link::{ChangeLink, LinkChange, topic_flags};
 use crate::metadata::link::MirrorState;
 use crate::metadata::protection::Scope;
 use crate::metadata::reasons::NoteReason;
@@ -157,9 +157,9 @@ pub(super) fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, 
 /// Puts the notes on groups that still have members first, and drops that on the fence which the promotion has set itself.
 fn for_report(mut sync: SyncStatus, request: &CutOverRequest) -> SyncStatus {
     if request.fences_source && !request.dry_run {
-        sync.notes.retain(|it| !matches!(it.reason(), Some(NoteReason::FencesNotCopied(_))));
+        sync.notes.retain(|it| !matches!(it.reason, NoteReason::FencesNotCopied(_)));
     }
-    sync.notes.sort_by_cached_key(|it| it.reason() != Some(NoteReason::HasMembers));
+    sync.notes.sort_by_key(|it| it.reason != NoteReason::HasMembers);
     sync
 }
 
@@ -353,7 +353,7 @@ impl ClusterService {
     ) -> Result<CutOverReport> {
         let change =
             LinkChange::Stop { topics: topics.to_vec(), ends_link: request.topics.is_empty() };
-        self.change_link(context, calls.link, change, false).await?;
+        self.change_link(context, ChangeLink::new(calls.link, change, false)).await?;
         let deadline = Instant::now() + EFFECT_WITHIN;
         loop {
             let status = calls.status().await?;
@@ -364,7 +364,7 @@ impl ClusterService {
             if pending.is_empty() {
                 // Returns once every live broker has the cut-over offsets, so that the next write is accepted.
                 let again = LinkChange::Stop { topics: topics.clone(), ends_link: false };
-                self.change_link(context, calls.link, again, false).await?;
+                self.change_link(context, ChangeLink::new(calls.link, again, false)).await?;
                 return Ok(CutOverReport::of(request, &status, &topics));
             }
             if Instant::now() >= deadline {

@@ -1,7 +1,7 @@
 //! Turns a topic that has diverged from its source since a cut-over back into a mirror: by truncating it, or else by
 //! copying it again in full.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::sleep;
 
@@ -13,11 +13,11 @@ use crate::Result;
 use crate::broker::link::status::LinkStatus;
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, LogReader, OffsetQuery};
-use crate::controller::link::AddedChange;
+use crate::controller::link::{ChangeLink, LinkChange};
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::link::Start;
 use crate::protocol::ErrorCode;
-use crate::service::link_calls::since_level_7::CheckTruncation;
+use crate::service::link_calls::CheckTruncation;
 use crate::types::text::count;
 use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
@@ -51,13 +51,23 @@ struct Rewind {
 
 #[derive(Default)]
 pub(super) struct Rejoining {
-    pub(super) change: AddedChange,
+    /// See [`ChangeLink::starts`].
+    pub(super) starts: BTreeMap<String, Start>,
+    /// See [`ChangeLink::truncates`].
+    pub(super) truncates: BTreeSet<String>,
     pub(super) problems: Vec<String>,
     pub(super) warnings: Vec<String>,
     rewinds: Vec<Rewind>,
 }
 
 impl Rejoining {
+    /// The request that makes `change` to link `name`, and turns the planned topics into mirrors.
+    pub(super) fn request(&self, name: &str, change: LinkChange, dry_run: bool) -> ChangeLink {
+        let mut request = ChangeLink::new(name, change, dry_run);
+        (request.starts, request.truncates) = (self.starts.clone(), self.truncates.clone());
+        request
+    }
+
     /// Plans how each of `topics` becomes a mirror of the source cluster again. Topics that do not exist in this
     /// cluster are skipped. A topic without cut-over offsets (where mirroring stopped) is treated as sharing no records
     /// with the source.
@@ -125,7 +135,7 @@ impl Rejoining {
                 _ => Some("the two clusters no longer share the log up to the cut-over".to_owned()),
             };
             let continues = ends == *cuts || obstacle.is_none();
-            plan.change.truncates.extend(obstacle.is_none().then(|| name.clone()));
+            plan.truncates.extend(obstacle.is_none().then(|| name.clone()));
             if obstacle.is_none() {
                 for (id, (cut, (start, end))) in
                     ids.iter().zip(cuts.iter().zip(starts.iter().zip(&ends)))
@@ -172,7 +182,7 @@ impl Rejoining {
             } else {
                 Start::Replace { topic_id }
             };
-            plan.change.starts.insert(name.clone(), start);
+            plan.starts.insert(name.clone(), start);
         }
         let shortfalls = Box::pin(tail_space::check(admin, &view, &tails)).await;
         plan.problems.extend(shortfalls.problems);
@@ -186,13 +196,13 @@ impl Rejoining {
         admin: &Admin,
         topics: &BTreeMap<String, Reversed>,
     ) -> Result<()> {
-        if self.change.truncates.is_empty() {
+        if self.truncates.is_empty() {
             return Ok(());
         }
         for listed in admin.list_groups().await? {
             let (group, is_share) = (listed.group_id.to_string(), is_share(&listed.group_type));
             let mut offsets = admin.offsets_by_type(&group, is_share).await?;
-            offsets.retain(|id, _| self.change.truncates.contains(&*id.topic));
+            offsets.retain(|id, _| self.truncates.contains(&*id.topic));
             let has_members = !["Empty", "Dead"].contains(&listed.group_state.as_str());
             let is_reading =
                 has_members && (!offsets.is_empty() || self.is_assigned_to(admin, &group).await?);
@@ -228,10 +238,7 @@ impl Rejoining {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Vec::new(),
             described => described?.members,
         };
-        Ok(members
-            .iter()
-            .flat_map(|it| &it.assigned)
-            .any(|it| self.change.truncates.contains(&*it.topic)))
+        Ok(members.iter().flat_map(|it| &it.assigned).any(|it| self.truncates.contains(&*it.topic)))
     }
 
     /// Moves groups back to the cut-over offsets. Call it before the truncation, so that an interruption cannot leave a

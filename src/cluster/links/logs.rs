@@ -13,7 +13,6 @@ use crate::client::{LogRead, LogReader, OffsetQuery, unexpected};
 use crate::protocol::ErrorCode;
 use crate::record::{Batch, BatchHeader, DECOMPRESSED_SIZE_MAX, Refusal, select};
 use crate::service::link_calls::AskSource;
-use crate::service::link_calls::since_level_7::AskSourceV2;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 use crate::{Error, Result, refused};
 
@@ -70,14 +69,9 @@ impl Calls<'_> {
         metadata: &[String],
     ) -> Result<Answer> {
         let deadline = Instant::now() + SOURCE_PATIENCE;
+        let call = AskSource { link: self.link.to_owned(), question, metadata: metadata.to_vec() };
         loop {
-            let call = AskSource { link: self.link.to_owned(), question: question.clone() };
-            let answer = if metadata.is_empty() {
-                relay(self.admin, &call).await
-            } else {
-                relay(self.admin, &AskSourceV2(call, metadata.to_vec())).await
-            };
-            match answer {
+            match relay(self.admin, &call).await {
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
                     sleep(2 * POLL).await
                 }

@@ -4,6 +4,7 @@
 //! command can be run again. Brokers relay all requests to the source cluster, because only they have its credentials.
 
 mod alter;
+mod bridge_8;
 pub mod create;
 pub mod cut_over;
 mod divergence;
@@ -25,18 +26,17 @@ use tokio::time::{Instant, sleep};
 
 use self::views::LinkView;
 use super::{ClusterService, Error, Result, refused};
+use crate::broker::link::inspect::{InspectSource, Inspection};
 use crate::broker::link::questions::{ANSWER_MAX, Answer, Question, SourceEnds};
-use crate::broker::link::status::{AddedStatus, LinkStatus};
+use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::{AwaitSync, Note, Subject, SyncStatus};
 use crate::client::{Admin, unexpected};
 use crate::controller::Refusal;
-use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, ChangeLinkV3, LinkChange};
-use crate::metadata::link::{AddedOptions, LinkOptions, MirrorState};
+use crate::controller::link::{ChangeLink, LinkChange};
+use crate::metadata::link::{LinkOptions, MirrorState};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::envelope::ClientCall;
-use crate::service::link_calls::since_level_7::DescribeLinksV2;
-use crate::service::link_calls::since_level_8::DescribeLinksV3;
 use crate::service::link_calls::{AskSource, DescribeLinks, hide};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};
@@ -44,6 +44,8 @@ use crate::types::{NodeId, TopicIdPartition, TopicPartition, random};
 const POLL: Duration = Duration::from_millis(100);
 /// The timeout of a link call to one broker, and the time for which a failed call is retried on the brokers in turn.
 const CALL_WITHIN: Duration = Duration::from_secs(10);
+/// The timeout of a call that the broker relays to the source cluster.
+const RELAY_WITHIN: Duration = ANSWER_MAX.saturating_add(CALL_WITHIN);
 /// How long a cluster link command, such as a cut-over, waits for the brokers to apply its change.
 const EFFECT_WITHIN: Duration = Duration::from_secs(20);
 /// The most reasons that an error message lists.
@@ -66,7 +68,7 @@ async fn ask<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Resu
 
 /// Like `ask`, but with a longer timeout, for a call that the broker relays to the source cluster.
 async fn relay<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Result<C::Reply> {
-    Box::pin(ask_within(admin, call, ANSWER_MAX + CALL_WITHIN)).await
+    Box::pin(ask_within(admin, call, RELAY_WITHIN)).await
 }
 
 async fn ask_within<C: ClientCall<Reply: Send> + Sync>(
@@ -113,16 +115,7 @@ async fn until_fenced(admin: &Admin, id: NodeId) {
 }
 
 async fn statuses(admin: &Admin, name: Option<&str>) -> Result<Vec<LinkStatus>> {
-    let call = DescribeLinksV3(DescribeLinksV2(DescribeLinks(name.map(str::to_owned))));
-    let links = Box::pin(ask(admin, &call)).await?;
-    Ok(links
-        .into_iter()
-        .map(|(syncs_roles, changed_roles, (options, added, it))| LinkStatus {
-            options: LinkOptions { added: AddedOptions { syncs_roles, ..options }, ..it.options },
-            added: AddedStatus { changed_roles, ..added },
-            ..it
-        })
-        .collect())
+    bridge_8::ask_within(admin, &DescribeLinks(name.map(str::to_owned)), CALL_WITHIN).await
 }
 
 /// The partitions to which a link may still write.
@@ -139,7 +132,12 @@ impl Calls<'_> {
     }
 
     async fn source(self, question: Question) -> Result<Answer> {
-        relay(self.admin, &AskSource { link: self.link.to_owned(), question }).await
+        let call = AskSource { link: self.link.to_owned(), question, metadata: Vec::new() };
+        relay(self.admin, &call).await
+    }
+
+    async fn inspect(self, call: &InspectSource) -> Result<Inspection> {
+        bridge_8::ask_within(self.admin, call, RELAY_WITHIN).await
     }
 
     async fn ends(self, topics: &[String]) -> Result<Ends> {
@@ -165,7 +163,7 @@ impl Calls<'_> {
             topics: topics.to_vec(),
         };
         loop {
-            match Box::pin(ask(self.admin, &call)).await {
+            match bridge_8::ask_within(self.admin, &call, CALL_WITHIN).await {
                 Ok(Some(status)) => return Ok(status),
                 Ok(None) => {}
                 // The link coordinator may not have the link yet.
@@ -228,36 +226,9 @@ impl ClusterService {
         Ok(Calls { admin: self.admin_for(context, operation, Resource::Cluster).await?, link })
     }
 
-    async fn change_link(
-        &self,
-        context: &RequestContext,
-        name: &str,
-        change: LinkChange,
-        dry_run: bool,
-    ) -> Result<()> {
-        self.change_link_with(context, name, (change, AddedChange::default()), dry_run).await
-    }
-
-    /// Submits a link change to the controller, in the lowest version of the request that has room for `added`.
-    async fn change_link_with(
-        &self,
-        context: &RequestContext,
-        name: &str,
-        (change, added): (LinkChange, AddedChange),
-        dry_run: bool,
-    ) -> Result<()> {
+    async fn change_link(&self, context: &RequestContext, request: ChangeLink) -> Result<()> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let request = ChangeLink { name: name.to_owned(), change, dry_run };
-        if added == AddedChange::default() {
-            return self.source.request(context, &request).await;
-        }
-        let syncs_roles = added.options.as_ref().map(|it| it.syncs_roles);
-        let (copies, change) = (added.role_copies.clone(), ChangeLinkV2(request, added));
-        if let Some(syncs_roles) = syncs_roles {
-            let request = ChangeLinkV3 { change, syncs_roles, copies };
-            return self.source.request(context, &request).await;
-        }
-        self.source.request(context, &change).await
+        self.source.request(context, &request).await
     }
 
     /// Removes from `status` what the caller may not describe. This is needed inside a node, where the brokers may not
@@ -309,7 +280,7 @@ impl ClusterService {
         }
         let change =
             if is_paused { LinkChange::Pause { topics } } else { LinkChange::Resume { topics } };
-        self.change_link(context, name, change, dry_run).await?;
+        self.change_link(context, ChangeLink::new(name, change, dry_run)).await?;
         self.describe_link(context, name).await
     }
 
@@ -324,7 +295,7 @@ impl ClusterService {
     ) -> Result<Vec<String>> {
         let calls = self.link_calls(context, AclOperation::Alter, name).await?;
         let status = calls.status().await?;
-        let mut fenced = status.added.fenced.clone();
+        let mut fenced = status.fenced.clone();
         let others = Vec::from_iter(topics.iter().filter(|it| !fenced.contains(it)).cloned());
         let mirrors = cut_over::following(&status, &status.choose(&others)?);
         fenced.retain(|it| {
@@ -345,6 +316,6 @@ impl ClusterService {
         name: &str,
         dry_run: bool,
     ) -> Result<()> {
-        self.change_link(context, name, LinkChange::Delete, dry_run).await
+        self.change_link(context, ChangeLink::new(name, LinkChange::Delete, dry_run)).await
     }
 }

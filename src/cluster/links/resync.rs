@@ -12,7 +12,7 @@ use crate::controller::link::LinkChange;
 use crate::metadata::link::{LinkOptions, MirrorState, Start};
 use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
-use crate::service::link_calls::since_level_7::ReleaseGroup;
+use crate::service::link_calls::ReleaseGroup;
 use crate::service::{AclOperation, RequestContext};
 use crate::{ClusterService, Result, refused};
 
@@ -43,7 +43,7 @@ impl Calls<'_> {
 
 /// If `note`, a cluster link's message about its source, says that a topic is not mirrored, returns that topic's name.
 pub(super) fn unmirrored(note: &Note) -> Option<&String> {
-    match (&note.subject, note.reason()?) {
+    match (&note.subject, &note.reason) {
         (Subject::Topic(name), NoteReason::NotMirrored { .. }) => Some(name),
         _ => None,
     }
@@ -99,15 +99,14 @@ impl ClusterService {
                 .as_ref()
                 .zip(source)
                 .is_some_and(|(here, there)| here.start > there.start);
-            if is_trimmed && status.options.follows_start && plan.change.truncates.contains(&topic)
-            {
+            if is_trimmed && status.options.follows_start && plan.truncates.contains(&topic) {
                 plan.warnings.push(format!(
                     "{} lacks its first records; a second resync, without --truncate, copies it \
                      whole",
                     it.name
                 ));
             }
-            if it.name.partition == 0 && status.added.fenced.contains(&topic) {
+            if it.name.partition == 0 && status.fenced.contains(&topic) {
                 plan.warnings.push(fence_warning(name, &topic));
             }
         }
@@ -130,7 +129,7 @@ impl ClusterService {
                     .contains_key(&topic)
                     .then(|| format!("another topic named {topic} exists here; delete it first")),
             );
-            plan.change.starts.insert(topic.clone(), Start::New);
+            plan.starts.insert(topic.clone(), Start::New);
             topics.push(topic);
         }
         if !plan.problems.is_empty() {
@@ -138,12 +137,8 @@ impl ClusterService {
         }
         if !topics.is_empty() {
             let change = |dry_run| {
-                self.change_link_with(
-                    context,
-                    name,
-                    (LinkChange::Resync { topics: topics.clone() }, plan.change.clone()),
-                    dry_run,
-                )
+                let change = LinkChange::Resync { topics: topics.clone() };
+                self.change_link(context, plan.request(name, change, dry_run))
             };
             change(true).await?;
             if !dry_run {

@@ -8,7 +8,7 @@ use super::{Calls, refusal};
 use crate::acls::AclChange;
 use crate::broker::link::status::LinkStatus;
 use crate::client::ClusterView;
-use crate::controller::link::{AddedChange, LinkChange};
+use crate::controller::link::{ChangeLink, LinkChange};
 use crate::link::plan::is_copied_acl;
 use crate::metadata::InternalTopic;
 use crate::metadata::link::{LinkOptions, MirrorState};
@@ -100,7 +100,7 @@ impl ClusterService {
             }
             rest.rewind_groups(calls.admin).await?;
             let change = LinkChange::Alter { access: None, options: known.options };
-            self.change_link_with(context, &name, (change, rest.change), false).await?;
+            self.change_link(context, rest.request(&name, change, false)).await?;
             let problems = calls.await_topics(&[]).await?;
             if !problems.is_empty() {
                 return Err(refusal(
@@ -150,7 +150,7 @@ impl ClusterService {
         }
         let mut topics = status.choose(&[])?;
         let mut reverses = cut_overs(&status, &topics, &calls.ends(&topics).await?);
-        reverses.extend(status.added.deleted.iter().map(|it| (it.clone(), Reversed::default())));
+        reverses.extend(status.deleted.iter().map(|it| (it.clone(), Reversed::default())));
         let mut options = LinkOptions { adopts_acls: true, ..status.options };
         // The selection may have moved on to the next application since a topic's cut-over.
         let earlier = Vec::from_iter(
@@ -203,7 +203,7 @@ impl ClusterService {
             (there.admin.describe_cluster().await?, calls.admin.describe_cluster().await?);
         for topic in old.topics.keys() {
             let fate = match (own.topics.contains_key(topic), selection.has_topic(topic)) {
-                (false, _) if status.added.deleted.contains(topic) => "was deleted here",
+                (false, _) if status.deleted.contains(topic) => "was deleted here",
                 (false, true) => "was never copied here",
                 (true, false) if topics.contains(topic) => "is excluded from the link",
                 _ => continue,
@@ -219,23 +219,20 @@ impl ClusterService {
                     .to_owned(),
             );
         }
-        topics.extend(status.added.fenced);
+        topics.extend(status.fenced);
         // The new link has adopted the ACLs that both clusters have, so it follows every later removal.
         let acls =
             Box::pin(revoked_acls((calls, there), calls.status().await?, &mut plan.warnings))
                 .await?;
         if !dry_run {
-            let (copies, role_copies) = (status.added.changed_settings, status.added.changed_roles);
+            let (copies, role_copies) = (status.changed_settings, status.changed_roles);
             if !copies.is_empty() || !role_copies.is_empty() {
                 let options = there.status().await?.options;
-                let added = AddedChange {
-                    options: (!role_copies.is_empty()).then(|| options.added.clone()),
-                    copies,
-                    role_copies,
-                    ..AddedChange::default()
-                };
+                let added = (!role_copies.is_empty()).then(|| options.added.clone());
                 let change = LinkChange::Alter { access: None, options };
-                other.change_link_with(other_context, &name, (change, added), false).await?;
+                let mut request = ChangeLink::new(&name, change, false).with_options(added);
+                (request.copies, request.role_copies) = (copies, role_copies);
+                other.change_link(other_context, request).await?;
             }
             let change = AclChange { acls, changed: false, review: Default::default() };
             Box::pin(other.remove_acls(other_context, change)).await?;

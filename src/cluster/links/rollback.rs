@@ -15,14 +15,14 @@ use tokio::time::{Instant, sleep};
 use super::cut_over::{CutOverRequest, QUIET};
 use super::logs::{SOURCE_PATIENCE, Side, is_passing};
 use super::transfer::{Mode, Transfer, aborted_batches};
-use crate::service::link_calls::since_level_7::ReadWriteRules;
+use crate::service::link_calls::ReadWriteRules;
 
 use super::{Calls, Ends, POLL, refusal, relay};
 use crate::broker::link::questions::{Answer, Question, WriteRules};
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::client::share_groups::is_share;
 use crate::client::{LogReader, OffsetQuery, unexpected};
-use crate::controller::link::{LinkChange, topic_flags};
+use crate::controller::link::{ChangeLink, LinkChange, topic_flags};
 use crate::link::source::{AT_ONCE, WriteLimit};
 use crate::metadata::InternalTopic;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
@@ -91,12 +91,8 @@ impl ClusterService {
             ..Rollback::default()
         };
         let roll_back = |dry_run| {
-            self.change_link(
-                context,
-                calls.link,
-                LinkChange::RollBack { topics: topics.clone() },
-                dry_run,
-            )
+            let change = LinkChange::RollBack { topics: topics.clone() };
+            self.change_link(context, ChangeLink::new(calls.link, change, dry_run))
         };
         if topics.is_empty() {
             return if request.dry_run {

@@ -221,7 +221,7 @@ impl LinkView {
         });
         warnings.extend(summarised(lacking));
         let fenced =
-            following().filter(|it| it.partition == 0 && status.added.fenced.contains(&it.topic));
+            following().filter(|it| it.partition == 0 && status.fenced.contains(&it.topic));
         warnings.extend(fenced.map(|it| fence_warning(&status.name, &it.topic)));
         for it in mirrors.iter().filter(|it| it.skipped_offsets > 0) {
             warnings.push(format!(
@@ -262,7 +262,7 @@ impl LinkView {
             exclude_topics: options.excluded_topics.clone(),
             groups: options.groups.clone(),
             exclude_groups: options.added.excluded_groups.clone(),
-            fenced_topics: status.added.fenced.clone(),
+            fenced_topics: status.fenced.clone(),
             configs: options.settings(),
             topic_count: mirrors.chunk_by(|a, b| a.topic == b.topic).count(),
             partition_count: mirrors.len(),

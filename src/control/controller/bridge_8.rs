@@ -22,7 +22,7 @@ use super::barrier::ReadBarrier;
 use super::reasons::refusals;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, OperationReply, Refusal,
-    ReportOfflineRequest, StopCheck,
+    ReportOfflineRequest, StopCheck, link,
 };
 use crate::codec;
 use crate::metadata::OfflineImage;
@@ -61,7 +61,9 @@ pub fn write_call(call: &ControllerCall, form: Form) -> Cow<'_, ControllerCall> 
             ControllerRequest::AlterConfigs { changes: Vec::new(), validate_only: true }
         }
         ControllerRequest::Numbered(request) => {
-            let directories = BTreeMap::from([(KEY.to_owned(), to_text(request.sealed()))]);
+            let older = link::bridge_8::write(request.sealed());
+            let text = to_text(older.as_ref().unwrap_or(request.sealed()));
+            let directories = BTreeMap::from([(KEY.to_owned(), text)]);
             ControllerRequest::ReportOffline(ReportOfflineRequest {
                 node_id: NodeId::NONE,
                 broker_epoch: BrokerEpoch::NONE,
@@ -106,12 +108,16 @@ pub fn write_reply(reply: Reply, form: Form) -> Reply {
 /// Returns the reply to `request` that was received or stored in either form.
 pub fn read_reply(request: &ControllerRequest, reply: Reply) -> Reply {
     let ControllerRequest::Numbered(request) = request else { return reply };
+    let in_asked_version = |reply| link::bridge_8::read_reply(request.sealed(), reply);
     match reply? {
         ControllerReply::Operation { reply: OperationReply::Stop(carrier), index }
             if let [text] = &carrier.reasons[..]
                 && let Some(reply) = from_text(text) =>
         {
-            Ok(ControllerReply::Numbered { reply, index })
+            Ok(ControllerReply::Numbered { reply: in_asked_version(reply), index })
+        }
+        ControllerReply::Numbered { reply, index } => {
+            Ok(ControllerReply::Numbered { reply: in_asked_version(reply), index })
         }
         ControllerReply::AlterConfigs { index, .. } if request.is::<ReadBarrier>() => {
             Ok(ControllerReply::Numbered { reply: Sealed::under(ReadBarrier::SCHEMA, &()), index })

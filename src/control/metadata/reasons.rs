@@ -41,8 +41,8 @@ impl fmt::Display for ReplicaFault {
     }
 }
 
-/// What a note of a cluster link says, for the notes that a command acts on.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What a note of a cluster link says.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NoteReason {
     /// The link selects the topic, and creates no mirror for it.
     NotMirrored { cause: String },
@@ -50,6 +50,8 @@ pub enum NoteReason {
     HasMembers,
     /// So many ACLs of the source deny Write to all users, as those of `link promote --fence-source` do.
     FencesNotCopied(usize),
+    /// A sentence that is only shown.
+    Other(String),
 }
 
 impl fmt::Display for NoteReason {
@@ -64,6 +66,7 @@ impl fmt::Display for NoteReason {
                 "not copied: {} denying all users to write, which would stop producers after the cut-over",
                 count(*number, "ACL")
             ),
+            Self::Other(text) => f.write_str(text),
         }
     }
 }

@@ -33,7 +33,9 @@ impl From<Exceeded> for Refusal {
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         let code = match error {
-            Error::UnknownKind(_) | Error::UnknownVersion { .. } => ErrorCode::UnsupportedVersion,
+            Error::UnknownKind(_) | Error::UnknownVersion { .. } | Error::RetiredVersion { .. } => {
+                ErrorCode::UnsupportedVersion
+            }
             Error::Malformed(_) => ErrorCode::InvalidRequest,
         };
         Self::new(code, error.to_string())

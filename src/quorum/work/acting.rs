@@ -11,9 +11,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::controller::envelope::Request;
-use crate::controller::judge::{
-    Contact, Judge, Permit, Ruling, Standing, WorkReport, WorkReportV2,
-};
+use crate::controller::judge::{Contact, Judge, Permit, Ruling, Standing, WorkReport};
 use crate::controller::{ControllerCall, DecisionRequest};
 use crate::controller_loop::{Answer, ControllerLoop};
 use crate::membership::members::Planned;
@@ -41,32 +39,17 @@ pub(super) struct Term {
 }
 
 impl Term {
-    fn on_report(
+    pub(super) fn on_report(
         &mut self,
         image: &MetadataImage,
         from: NodeId,
         report: WorkReport,
-    ) -> Option<Standing> {
-        self.judge.on_report(image, from, report, time::now() - self.began);
+    ) -> Option<(Standing, Permit)> {
+        let permit = self.judge.on_report(image, from, report, time::now() - self.began);
         let (term, patience) = (self.number, self.patience);
-        self.has_majority.then(|| Standing {
-            term,
-            patience,
-            still_led: self.judge.still_led(image, from),
+        self.has_majority.then(|| {
+            (Standing { term, patience, still_led: self.judge.still_led(image, from) }, permit)
         })
-    }
-
-    pub(super) fn on_report_v2(
-        &mut self,
-        image: &MetadataImage,
-        from: NodeId,
-        WorkReportV2 { work, wall_ms, outcomes }: WorkReportV2,
-    ) -> (Option<Standing>, Permit) {
-        let standing = self.on_report(image, from, work);
-        (
-            standing,
-            self.judge.on_outcomes(image, from, (wall_ms, outcomes), time::now() - self.began),
-        )
     }
 }
 

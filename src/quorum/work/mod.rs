@@ -26,7 +26,7 @@ use super::{Error, Inner, Quorum};
 #[cfg(doc)]
 use crate::controller::judge::Judge;
 use crate::controller::judge::{
-    BrokerOutcomes, BrokerWork, Finding, ListFindings, Permit, Standing, WorkReportV2,
+    BrokerOutcomes, BrokerWork, Finding, ListFindings, Permit, Standing, WorkReport,
 };
 use crate::net::Reply;
 use crate::protocol::envelope::{self, Form, Message, Sealed};
@@ -191,19 +191,15 @@ impl Inner {
             let ListFindings = sealed.open().map_err(malformed)?;
             return Ok(Reply::new(&self.contacts.work.findings()));
         }
-        Ok(Reply::new(&self.on_report_v2(from, sealed.open().map_err(malformed)?)))
+        Ok(Reply::new(&self.on_report(from, sealed.open().map_err(malformed)?)))
     }
 
-    fn on_report_v2(
-        &self,
-        from: NodeId,
-        report: WorkReportV2,
-    ) -> Option<(Standing, Option<Permit>)> {
+    fn on_report(&self, from: NodeId, report: WorkReport) -> Option<(Standing, Option<Permit>)> {
         let is_confirmed = self.was_just_confirmed();
         let image = self.images.borrow().clone();
         let (standing, permit) =
-            self.contacts.work.term.lock().as_mut()?.on_report_v2(&image, from, report);
-        Some((standing?, is_confirmed.then_some(permit)))
+            self.contacts.work.term.lock().as_mut()?.on_report(&image, from, report)?;
+        Some((standing, is_confirmed.then_some(permit)))
     }
 
     /// Returns true if a majority of voters has recently acknowledged this node as leader. After a pause of the

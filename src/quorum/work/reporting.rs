@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::{Answer, Work, ask, report_period};
 use crate::Inner;
-use crate::controller::judge::{Permit, Stall, Standing, WorkReport, WorkReportV2};
+use crate::controller::judge::{Permit, Stall, Standing, WorkReport};
 use crate::protocol::envelope::Sealed;
 use crate::raft::Member;
 use crate::types::tasks::{self, Ticks, boxed};
@@ -50,8 +50,11 @@ pub(crate) async fn run(node: Weak<Inner>, session: Duration) {
             stalls.iter().rev().map(|&(at, length)| Stall { age: now - at, length }).collect();
         let callers = node.contacts.work.callers_within(period * 3 / 2);
         let broker = worker.as_ref().map(|it| it.work());
-        let report = WorkReportV2 {
-            work: WorkReport { applied_index: image.index, stalls, broker, callers },
+        let report = WorkReport {
+            applied_index: image.index,
+            stalls,
+            broker,
+            callers,
             wall_ms: time::wall_ms(),
             outcomes: worker.map(|it| it.outcomes()).unwrap_or_default(),
         };
@@ -115,9 +118,8 @@ impl Inner {
 
     /// Sends this node's periodic health report to the active controller, or to all voters if the last report got no
     /// answer.
-    fn send_report(&self, report: &WorkReportV2, period: Duration) {
-        let sent =
-            Sent { applied_index: report.work.applied_index, until_ms: self.end_of_permit_ms() };
+    fn send_report(&self, report: &WorkReport, period: Duration) {
+        let sent = Sent { applied_index: report.applied_index, until_ms: self.end_of_permit_ms() };
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let is_answered = self.answer_within(period * 3 / 2).is_some();
         let targets = match self.answering_controller().filter(|_| is_answered) {
@@ -127,7 +129,7 @@ impl Inner {
         for id in targets {
             if id == self.me {
                 let own = self.identity.node_id;
-                let answer = self.on_report_v2(own, report.clone());
+                let answer = self.on_report(own, report.clone());
                 self.contacts.work.on_answer(id, sent, answer);
             } else if let Some(Member { peer, .. }) = members.get_node(&id).cloned() {
                 let (transport, contacts) = (self.transport.clone(), self.contacts.clone());

@@ -16,11 +16,10 @@ use super::deleted_topics::{ListDeletedTopics, MeasureDeletedTopics};
 use super::hanging_calls::{AbortHanging, ListHanging};
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
-use super::link_calls::since_level_7::{
-    AskSourceV2, CheckTruncation, DescribeLinksV2, ReadWriteRules, ReleaseGroup,
+use super::link_calls::bridge_8::{AskSourceV1, DescribeLinksV2, InspectSourceV1};
+use super::link_calls::{
+    AskSource, CheckTruncation, DescribeLinks, ListMirrorTopics, ReadWriteRules, ReleaseGroup,
 };
-use super::link_calls::since_level_8::DescribeLinksV3;
-use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
 use super::protections::ListProtections;
 use super::review::facts::ReadFacts;
 use super::review::prefix::ReadPrefix;
@@ -33,7 +32,8 @@ use super::usage::bridge_8::MeasureShareLag;
 use super::usage::calls::{DescribeUses, ForecastDisks, ReportClients};
 use super::usage::lag::ReportLag;
 use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
-use crate::broker::link::inspect::{InspectSource, InspectSourceV2};
+use crate::broker::link::bridge_8::AtLevel8;
+use crate::broker::link::inspect::InspectSource;
 use crate::broker::link::sync::AwaitSync;
 use crate::client::coordinators::ListCoordinators;
 use crate::controller::Refusal;
@@ -62,15 +62,17 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReportGroups>(),
     call::<ReportDisks>(),
     call::<MeasureShareLag>(),
+    call::<AtLevel8<AwaitSync>>(),
     call::<AwaitSync>(),
+    call::<DescribeLinksV2>(),
+    call::<AtLevel8<DescribeLinks>>(),
     call::<DescribeLinks>(),
     call::<ListMirrorTopics>(),
+    call::<InspectSourceV1>(),
+    call::<AtLevel8<InspectSource>>(),
     call::<InspectSource>(),
+    call::<AskSourceV1>(),
     call::<AskSource>(),
-    call::<DescribeLinksV2>(),
-    call::<DescribeLinksV3>(),
-    call::<InspectSourceV2>(),
-    call::<AskSourceV2>(),
     call::<ReadWriteRules>(),
     call::<CheckTruncation>(),
     call::<ReleaseGroup>(),

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::broker::Broker;
+use crate::broker::link::bridge_8::AtLevel8;
 use crate::broker::link::status::ReportLink;
 use crate::broker::link::sync::{AwaitSync, CopyOffsets, EditOffsets, ListOffsetsIn};
 use crate::broker::metrics::traffic::ReadTraffic;
@@ -24,10 +25,12 @@ use crate::types::NodeId;
 /// The handlers of all broker-to-broker calls, one for each version of a call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReadTraffic>(),
+    call::<AtLevel8<ReportLink>>(),
     call::<ReportLink>(),
     call::<CopyOffsets>(),
     call::<ListOffsetsIn>(),
     call::<EditOffsets>(),
+    call::<AtLevel8<AwaitSync>>(),
     call::<AwaitSync>(),
     call::<FindOwners>(),
     call::<FindSchemasEnd>(),

@@ -14,7 +14,7 @@ use crate::controller::link::unknown_link;
 use crate::link::plan::Plan;
 use crate::link::source::Source;
 use crate::metadata::TopicImage;
-use crate::metadata::link::{AddedOptions, Link, LinkOptions, SourceAccess, Start, schema};
+use crate::metadata::link::{AddedOptions, Link, LinkOptions, SourceAccess, Start};
 use crate::metadata::security::AclOperation;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -23,6 +23,7 @@ use crate::types::tasks::timeout;
 use crate::types::text::count;
 use crate::types::{TopicIdPartition, time};
 
+/// A call that has a broker inspect a link's source cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct InspectSource {
     pub access: SourceAccess,
@@ -30,32 +31,25 @@ pub struct InspectSource {
     pub options: Option<LinkOptions>,
     /// The local topics that may become mirrors although they have records, as when a link is reversed.
     pub taken_over: Vec<String>,
-}
-
-/// A request to inspect a link's source cluster: [`InspectSource`] with more fields.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct InspectSourceV2 {
-    pub asked: InspectSource,
-    pub options: AddedOptions,
+    /// The part of `options` that their encoding leaves out.
+    pub added_options: AddedOptions,
     /// The name of the link being altered, if any. Its address and credentials apply unless the request gives others.
     pub link: Option<String>,
     /// If true, the source topics to mirror are selected again as for a new link, even if the link was cut over.
     pub selects: bool,
 }
 
-impl Message for InspectSourceV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: 7, ..InspectSource::SCHEMA };
+impl Message for InspectSource {
+    const SCHEMA: Schema = Schema { name: "InspectSource", number: 42, version: 3, level: 9 };
 }
 
-impl From<InspectSource> for InspectSourceV2 {
-    fn from(asked: InspectSource) -> Self {
-        let options = asked.options.as_ref().map(|it| it.added.clone()).unwrap_or_default();
-        Self { asked, options, link: None, selects: true }
+impl InspectSource {
+    /// The inspection for a new link.
+    pub fn new(access: SourceAccess, options: Option<LinkOptions>) -> Self {
+        let added_options = options.as_ref().map(|it| it.added.clone()).unwrap_or_default();
+        Self { access, options, taken_over: Vec::new(), added_options, link: None, selects: true }
     }
 }
-
-/// The replication factor that each source topic of an [`Inspection`] would have as a mirror in this cluster.
-pub type Factors = Vec<usize>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Inspection {
@@ -68,6 +62,8 @@ pub struct Inspection {
     pub notes: Vec<Note>,
     /// The existing, empty local topics that would become mirrors of the source topics with the same names.
     pub adopted: BTreeMap<String, Start>,
+    /// The replication factor that each of `topics` would have as a mirror.
+    pub factors: Vec<usize>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -79,10 +75,7 @@ pub struct InspectedTopic {
 }
 
 impl Broker {
-    pub async fn inspect_source(
-        &self,
-        call: &InspectSourceV2,
-    ) -> Result<(Inspection, Factors), Refusal> {
+    pub async fn inspect_source(&self, call: &InspectSource) -> Result<Inspection, Refusal> {
         let (link, before) = self.inspected_link(call)?;
         let servers = link.access.servers();
         let found = timeout(ANSWER_MAX, Box::pin(self.inspect(call, &link, &before)))
@@ -107,18 +100,18 @@ impl Broker {
 
     /// Returns the cluster link as it would be with the address and options that `call` proposes, and the link's
     /// options before that change.
-    fn inspected_link(&self, call: &InspectSourceV2) -> Result<(Link, LinkOptions), Refusal> {
-        let (asked, image) = (&call.asked, self.image());
+    fn inspected_link(&self, call: &InspectSource) -> Result<(Link, LinkOptions), Refusal> {
+        let image = self.image();
         let mut link = match &call.link {
             Some(name) => image.link(name).ok_or_else(|| unknown_link(name))?,
             None => Link::default(),
         };
-        if !asked.access.bootstrap.is_empty() {
-            link.access = asked.access.clone();
+        if !call.access.bootstrap.is_empty() {
+            link.access = call.access.clone();
         }
         let options = LinkOptions {
-            added: call.options.clone(),
-            ..asked.options.clone().unwrap_or_default()
+            added: call.added_options.clone(),
+            ..call.options.clone().unwrap_or_default()
         };
         let before = std::mem::replace(&mut link.options, options);
         link.pending.retain(|name, _| link.options.has_topic(name));
@@ -133,10 +126,10 @@ impl Broker {
 
     async fn inspect(
         &self,
-        call: &InspectSourceV2,
+        call: &InspectSource,
         link: &Link,
         before: &LinkOptions,
-    ) -> Result<(Inspection, Factors), Refusal> {
+    ) -> Result<Inspection, Refusal> {
         let cluster_id = call.link.as_ref().map(|_| link.source_cluster_id.clone());
         let source = Source::new(self.links.make_connector, &link.access, cluster_id)?;
         let layout = source.layout_with_rights(None).await?;
@@ -147,16 +140,16 @@ impl Broker {
         }
         let mut found =
             Inspection { cluster_id: layout.cluster_id.clone(), ..Inspection::default() };
-        if call.asked.options.is_none() {
-            return Ok((found, Factors::new()));
+        if call.options.is_none() {
+            return Ok(found);
         }
         let image = self.image();
         let plan =
             self.link_plan((call.link.as_deref().unwrap_or_default(), link), &layout, &image);
         inspect_topics(&source, &plan, &mut found).await?;
-        self.inspect_conflicts(&call.asked.taken_over, &mut found).await;
+        self.inspect_conflicts(&call.taken_over, &mut found).await;
         // A reversal takes over patterns that the operator gave long ago.
-        let before = if call.asked.taken_over.is_empty() { before } else { &link.options };
+        let before = if call.taken_over.is_empty() { before } else { &link.options };
         let inspected = inspect_groups(&source, &plan, before, &mut found);
         let ((), sizes, brokers) =
             Box::pin(join3(inspected, source.sizes(&layout), source.broker_configs(&layout))).await;
@@ -188,8 +181,8 @@ impl Broker {
             )));
         }
         found.notes = bounded(found.notes);
-        let factors = found.topics.iter().map(|it| plan.factor(&it.name)).collect();
-        Ok((found, factors))
+        found.factors = found.topics.iter().map(|it| plan.factor(&it.name)).collect();
+        Ok(found)
     }
 
     async fn inspect_conflicts(&self, taken_over: &[String], found: &mut Inspection) {
@@ -312,8 +305,4 @@ async fn inspect_groups(
         let new = found.topics.iter().map(|it| it.name.as_str()).gather::<BTreeSet<_>>();
         found.group_count = plan.groups(offsets, |it| new.contains(it), notes).len();
     }
-}
-
-impl Message for InspectSource {
-    const SCHEMA: Schema = schema("InspectSource", 42);
 }

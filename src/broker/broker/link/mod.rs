@@ -7,6 +7,7 @@
 //! ```
 //! Invariant: without a link or a mirror topic, the reconciler publishes no view and no task wakes.
 
+pub mod bridge_8;
 mod conditions;
 mod copy;
 mod fences;
@@ -253,7 +254,8 @@ mod tests {
     fn the_peer_calls_match_their_golden_bytes() {
         Golden::new("link-peers")
             .with::<ReportLink>("ReportLink")
-            .with::<BrokerReport>("LinkReport")
+            .with::<super::bridge_8::layouts::BrokerReport>("LinkReport")
+            .with::<BrokerReport>("LinkReportV2")
             .with::<CopyOffsets>("CopyOffsets")
             .with::<Linked>("Linked")
             .check();

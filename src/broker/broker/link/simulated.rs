@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::controller::ControllerRequest;
 use crate::controller::envelope::Request;
-use crate::controller::link::{AddedChange, ChangeLink, ChangeLinkV2, LinkChange};
+use crate::controller::link::{ChangeLink, LinkChange};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, SourceAccess, Start};
 use crate::types::{HostPort, LeaderEpoch, Offset, TopicIdPartition};
@@ -62,28 +62,20 @@ impl Command {
                 }
             }
             Self::Rejoin(topic, start) => {
-                let truncates = matches!(start, Start::Adopt { .. })
-                    .then(|| topic.clone())
-                    .into_iter()
-                    .collect();
-                let added = AddedChange {
-                    starts: [(topic.clone(), start)].into(),
-                    truncates,
-                    ..AddedChange::default()
-                };
-                let change = LinkChange::Resync { topics: vec![topic] };
-                return ChangeLinkV2(
-                    ChangeLink { name: link.to_owned(), change, dry_run: false },
-                    added,
-                )
-                .to_request();
+                let change = LinkChange::Resync { topics: vec![topic.clone()] };
+                let mut request = ChangeLink::new(link, change, false);
+                request
+                    .truncates
+                    .extend(matches!(start, Start::Adopt { .. }).then(|| topic.clone()));
+                request.starts.insert(topic, start);
+                return request.to_request();
             }
             Self::Pause(topics) => LinkChange::Pause { topics },
             Self::Resume(topics) => LinkChange::Resume { topics },
             Self::Failover(topics) => LinkChange::Stop { ends_link: topics.is_empty(), topics },
             Self::Resync(topics) => LinkChange::Resync { topics },
         };
-        ChangeLink { name: link.to_owned(), change, dry_run: false }.to_request()
+        ChangeLink::new(link, change, false).to_request()
     }
 }
 

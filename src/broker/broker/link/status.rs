@@ -14,7 +14,7 @@ use crate::broker::membership::lifecycle::Phase;
 use crate::controller::Refusal;
 use crate::controller::link::unknown_link;
 use crate::metadata::link::{
-    CutOver, LinkOptions, LinkedAcl, LinkedRole, LinkedSetting, MirrorState, Setting, schema,
+    CutOver, LinkOptions, LinkedAcl, LinkedRole, LinkedSetting, MirrorState, Setting, whole_options,
 };
 use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
@@ -48,14 +48,14 @@ pub(crate) struct BrokerReport {
     pub(super) led: BTreeMap<TopicIdPartition, LeaderReport>,
     /// The status of copying topics, configs, ACLs and group offsets from the source. `None` unless the reporting
     /// broker is the link coordinator, which does that copying.
-    sync: Option<SyncStatus>,
+    pub(super) sync: Option<SyncStatus>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::broker) struct ReportLink(String);
 
 impl Message for ReportLink {
-    const SCHEMA: Schema = schema("ReportLink", 10);
+    const SCHEMA: Schema = Schema { name: "ReportLink", number: 10, version: 2, level: 9 };
 }
 
 impl PeerCall for ReportLink {
@@ -73,6 +73,7 @@ pub struct LinkStatus {
     pub servers: String,
     pub security_protocol: String,
     pub source_cluster_id: String,
+    #[serde(with = "whole_options")]
     pub options: LinkOptions,
     pub is_paused: bool,
     pub is_cut_over: bool,
@@ -86,14 +87,6 @@ pub struct LinkStatus {
     pub hidden_topics: usize,
     /// The ACLs that the link copied from the source, and that have been removed in this cluster since the cut-over.
     pub revoked_acls: Vec<AclBinding>,
-    /// These fields are sent separately, because this struct's wire layout must not change.
-    #[serde(skip)]
-    pub added: AddedStatus,
-}
-
-/// The fields that the wire layout of a [`LinkStatus`] has no room for.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct AddedStatus {
     /// The topics that this link has closed to writes in the source cluster, with a deny ACL.
     pub fenced: Vec<String>,
     /// The former mirror topics that were cut over (made writable) and then deleted in this cluster. They may have been
@@ -101,8 +94,7 @@ pub struct AddedStatus {
     pub deleted: Vec<String>,
     /// The copied users, quotas and group configs that were changed or removed in this cluster since the cut-over.
     pub changed_settings: Vec<(Setting, LinkedSetting)>,
-    /// The same for roles. They are sent separately.
-    #[serde(skip)]
+    /// The same for roles.
     pub changed_roles: Vec<(String, LinkedRole)>,
 }
 
@@ -169,7 +161,7 @@ impl Broker {
         let leaders =
             view.partitions_of(name).filter_map(|(id, _)| view.image.partition(id)?.leader.known());
         let nodes: BTreeSet<_> = leaders.chain(view.image.link_coordinator()).gather();
-        let ask = |node| self.ask_broker(node, ReportLink(name.to_owned()), REPORT_TIMEOUT);
+        let ask = |node| self.ask_bridged(node, ReportLink(name.to_owned()), REPORT_TIMEOUT);
         let mut all = BrokerReport::default();
         for mut report in join_all(nodes.into_iter().map(ask)).await.into_iter().flatten() {
             all.led.append(&mut report.led);
@@ -245,19 +237,17 @@ impl Broker {
             mirrors,
             hidden_topics: 0,
             revoked_acls: revoked.collect(),
-            added: AddedStatus {
-                fenced: Vec::from_iter(view.image.link_additions(name).fenced),
-                deleted: link
-                    .released
-                    .iter()
-                    .filter(|it| view.image.mirror_topic(it).is_none())
-                    .cloned()
-                    .collect(),
-                changed_settings: changed.collect(),
-                changed_roles: match link.is_cut_over {
-                    true => LinkedRole::changed(&view.image, name),
-                    false => Vec::new(),
-                },
+            fenced: Vec::from_iter(view.image.link_additions(name).fenced),
+            deleted: link
+                .released
+                .iter()
+                .filter(|it| view.image.mirror_topic(it).is_none())
+                .cloned()
+                .collect(),
+            changed_settings: changed.collect(),
+            changed_roles: match link.is_cut_over {
+                true => LinkedRole::changed(&view.image, name),
+                false => Vec::new(),
             },
         })
     }

@@ -107,7 +107,8 @@ impl Plan<'_> {
             Subject::Link.remark(format!("not copied: {}{why}", count(number, "ACL")))
         }));
         if fences > 0 {
-            notes.push(Subject::Link.remark(NoteReason::FencesNotCopied(fences).to_string()));
+            let reason = NoteReason::FencesNotCopied(fences);
+            notes.push(Note { subject: Subject::Link, reason, is_problem: false });
         }
         let differing = differing.iter().map(|(it, side)| {
             let (permission, operation, kind) =

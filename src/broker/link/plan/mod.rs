@@ -38,7 +38,7 @@ pub struct Plan<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     pub subject: Subject,
-    pub text: String,
+    pub reason: NoteReason,
     /// True if the item should have been carried over. Such a note blocks the cut-over to this cluster
     /// (`link promote`).
     pub is_problem: bool,
@@ -53,27 +53,20 @@ pub enum Subject {
 
 impl Subject {
     pub fn problem(self, text: impl Into<String>) -> Note {
-        Note { subject: self, text: text.into(), is_problem: true }
+        Note { subject: self, reason: NoteReason::Other(text.into()), is_problem: true }
     }
 
     pub fn remark(self, text: impl Into<String>) -> Note {
-        Note { subject: self, text: text.into(), is_problem: false }
-    }
-}
-
-impl Note {
-    /// `None` for a note that is only shown.
-    pub fn reason(&self) -> Option<NoteReason> {
-        NoteReason::of(&self.text)
+        Note { subject: self, reason: NoteReason::Other(text.into()), is_problem: false }
     }
 }
 
 impl std::fmt::Display for Note {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.subject {
-            Subject::Link => f.write_str(&self.text),
-            Subject::Topic(name) => write!(f, "topic {name}: {}", self.text),
-            Subject::Group(name) => write!(f, "group {name:?}: {}", self.text),
+            Subject::Link => self.reason.fmt(f),
+            Subject::Topic(name) => write!(f, "topic {name}: {}", self.reason),
+            Subject::Group(name) => write!(f, "group {name:?}: {}", self.reason),
         }
     }
 }

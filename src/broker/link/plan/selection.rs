@@ -103,8 +103,8 @@ impl<'a> Plan<'a> {
              exclude it from the link",
             self.name
         );
-        let text = NoteReason::NotMirrored { cause }.to_string();
-        Note { subject: Subject::Topic(topic.to_owned()), text, is_problem }
+        let reason = NoteReason::NotMirrored { cause };
+        Note { subject: Subject::Topic(topic.to_owned()), reason, is_problem }
     }
 
     /// Adds a note for each topic or group pattern that matches nothing, or less than it appears to. Patterns already
@@ -141,7 +141,7 @@ impl<'a> Plan<'a> {
                         && LinkOptions::hint(pattern).is_empty();
                     notes.push(Note {
                         subject: Subject::Link,
-                        text,
+                        reason: NoteReason::Other(text),
                         is_problem: flag == kind && !is_early,
                     });
                 } else if let Some(stem) = pattern.strip_suffix(".*")

@@ -19,8 +19,7 @@ use super::deleted::{PurgeTopic, PurgeTopics, UndeleteTopic};
 use super::dry_run::DryRun;
 use super::judge::Ruling;
 use super::link::{
-    ChangeLink, ChangeLinkV2, ChangeLinkV3, KeepLink, SyncAcls, SyncRole, SyncSettings, SyncTopics,
-    UpdateMirrors,
+    self, ChangeLink, KeepLink, SyncAcls, SyncRole, SyncSettings, SyncTopics, UpdateMirrors,
 };
 use super::logins::{ChangeLogin, EndLogins};
 use super::operations::CheckRemoval;
@@ -42,6 +41,8 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<UndeleteTopic>(),
     request::<PurgeTopic>(),
     request::<PurgeTopics>(),
+    (link::bridge_8::V1, request::<ChangeLink>().1),
+    (link::bridge_8::V2, request::<ChangeLink>().1),
     request::<ChangeLink>(),
     request::<UpdateMirrors>(),
     request::<SyncTopics>(),
@@ -51,7 +52,6 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<CheckRemoval>(),
     request::<ReportDamage>(),
     request::<NoteBackup>(),
-    request::<ChangeLinkV2>(),
     request::<ChangeProtection>(),
     request::<KeepLink>(),
     request::<SyncSettings>(),
@@ -59,7 +59,6 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<ChangeLogin>(),
     request::<EndLogins>(),
     request::<ChangeRole>(),
-    request::<ChangeLinkV3>(),
     request::<SyncRole>(),
     request::<ChangeLimits>(),
     request::<DryRun>(),
@@ -198,6 +197,7 @@ pub struct Opened {
 const fn request<R: Request>() -> (Schema, Handler) {
     (R::SCHEMA, |sealed| {
         let request: R = sealed.open()?;
+        let asked = Schema { version: sealed.version(), ..R::SCHEMA };
         Ok(Opened {
             schema: R::SCHEMA,
             access: request.access(),
@@ -211,7 +211,7 @@ const fn request<R: Request>() -> (Schema, Handler) {
                     );
                     return refuse(ErrorCode::PolicyViolation, message);
                 }
-                Ok((records, Sealed::under(R::SCHEMA, &reply)))
+                Ok((records, Sealed::under(asked, &reply)))
             }),
         })
     })

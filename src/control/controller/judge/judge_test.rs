@@ -96,22 +96,18 @@ impl World {
                 let Contact { since_call, since_answer } = self.contacts[index];
                 let applied_index = if since_answer.is_zero() { self.image.index } else { 0 };
                 if since_call.is_zero() {
-                    self.judge.on_report(
-                        &self.image,
-                        node,
-                        WorkReport {
-                            applied_index,
-                            stalls,
-                            broker: Some(work),
-                            callers: BTreeSet::new(),
-                        },
-                        self.now,
-                    );
                     let wall_ms =
                         i64::try_from(self.now.as_millis()).unwrap() + self.clocks_ahead_ms[index];
-                    let rest = (wall_ms, self.outcomes[index].clone());
+                    let report = WorkReport {
+                        applied_index,
+                        stalls,
+                        broker: Some(work),
+                        callers: BTreeSet::new(),
+                        wall_ms,
+                        outcomes: self.outcomes[index].clone(),
+                    };
                     self.permits[index] =
-                        Some(self.judge.on_outcomes(&self.image, node, rest, self.now));
+                        Some(self.judge.on_report(&self.image, node, report, self.now));
                 }
             }
             let contacts = (1..).map(NodeId).zip(self.contacts).collect();
@@ -298,6 +294,7 @@ fn judge_calls(mute: &[i32], deaf: &[i32], callers: &[i32]) -> (bool, Vec<(i32, 
         for id in (2..=7).filter(|it| !mute.contains(it)) {
             let report = WorkReport {
                 callers: nodes(callers).into_iter().collect(),
+                wall_ms: now.as_millis().try_into().unwrap(),
                 ..WorkReport::default()
             };
             world.judge.on_report(&world.image, NodeId(id), report, now);
@@ -520,9 +517,9 @@ fn without_demotions_a_broker_without_metadata_still_learns_what_it_leads() {
 #[test]
 fn reports_and_rulings_match_their_golden_bytes() {
     Golden::new("judge")
-        .with::<WorkReport>("WorkReport")
+        .retired("WorkReport")
         .with::<Option<Standing>>("Standing")
-        .with::<WorkReportV2>("WorkReportV2")
+        .with_bytes_of::<WorkReport>("WorkReportV2")
         .with::<Option<(Standing, Option<Permit>)>>("StandingV2")
         .with::<IncompleteReplicas>("IncompleteReplicas")
         .with::<ListFindings>("ListFindings")

@@ -24,7 +24,7 @@ use self::clocks::{Clocks, Electorate};
 use self::partitions::Attempts;
 pub use self::report::{
     BrokerOutcomes, BrokerWork, BucketChecks, ClockVerdict, Finding, ListFindings, Permit, Stall,
-    Standing, StreamFailure, WorkReport, WorkReportV2,
+    Standing, StreamFailure, WorkReport,
 };
 use self::routes::Obstacles;
 pub use self::ruling::{Reroute, Ruling};
@@ -33,7 +33,7 @@ use self::symptoms::{View, Views};
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::{Demotion, Symptom};
 use crate::types::gather::Gather;
-use crate::types::{MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
+use crate::types::{MetadataIndex, NodeId, TopicIdPartition};
 
 /// How long a disk must be slow before its broker is considered at fault. This is longer than a sync stays in a
 /// broker's latency statistics, so that a single slow sync demotes no broker.
@@ -72,7 +72,6 @@ struct Received {
     /// When the reporting node's copy of the cluster metadata was last up to date, or last advanced. Used to detect a
     /// node that has stopped receiving metadata.
     advanced_at: Duration,
-    outcomes: Option<BrokerOutcomes>,
 }
 
 /// The actions that the active controller must take after one evaluation of the nodes' health reports.
@@ -114,13 +113,15 @@ impl Judge {
         judge
     }
 
+    /// Records a node's health report. Returns whether the node may delete expired data. That answer is valid only if
+    /// the caller knows that it is still the active controller.
     pub fn on_report(
         &mut self,
         image: &MetadataImage,
         node: NodeId,
         report: WorkReport,
         now: Duration,
-    ) {
+    ) -> Permit {
         let is_stuck = |last: &&Received| {
             report.applied_index < image.index
                 && report.applied_index == last.report.applied_index
@@ -128,23 +129,8 @@ impl Judge {
         };
         let advanced_at =
             self.reports.get(&node).filter(is_stuck).map_or(now, |last| last.advanced_at);
-        self.reports.insert(node, Received { at: now, report, advanced_at, outcomes: None });
-    }
-
-    /// Records a node's wall clock and its broker's serving state from its health report ([`WorkReportV2`]); call it
-    /// after [`Judge::on_report`]. Returns whether the node may delete expired data. That answer is valid only if the
-    /// caller knows that it is still the active controller.
-    pub fn on_outcomes(
-        &mut self,
-        image: &MetadataImage,
-        node: NodeId,
-        (wall_ms, outcomes): (TimestampMs, BrokerOutcomes),
-        now: Duration,
-    ) -> Permit {
-        self.clocks.on_report(node, wall_ms, now);
-        if let Some(received) = self.reports.get_mut(&node) {
-            received.outcomes = Some(outcomes);
-        }
+        self.clocks.on_report(node, report.wall_ms, now);
+        self.reports.insert(node, Received { at: now, report, advanced_at });
         let is_named =
             |it: &Finding| (it.node, it.symptom) == (node, Symptom::ClockSkew) && it.is_blamed;
         let clock = if self.clocks.agrees(node) {
@@ -314,7 +300,7 @@ impl Judge {
                 work: recent
                     .and_then(|it| it.report.broker.as_ref())
                     .filter(|it| Some(it.broker_epoch) == epoch),
-                outcomes: recent.and_then(|it| it.outcomes.as_ref()),
+                outcomes: recent.map(|it| &it.report.outcomes),
             };
             (*node, view)
         };

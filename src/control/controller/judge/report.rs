@@ -10,7 +10,8 @@ use crate::metadata::incomplete::IncompleteReplicas;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
-/// The part of a [`WorkReportV2`] that tells how the node's work progresses.
+/// A node's health report to the active controller, sent about three times per broker session timeout. It is answered
+/// with an `Option<(Standing, Option<Permit>)>`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkReport {
     pub applied_index: MetadataIndex,
@@ -20,18 +21,11 @@ pub struct WorkReport {
     /// The nodes that have recently sent this node any control request. A node contacts all voters while the active
     /// controller does not answer it.
     pub callers: BTreeSet<NodeId>,
-}
-
-/// A node's health report to the active controller, sent about three times per broker session timeout. It is answered
-/// with an `Option<(Standing, Option<Permit>)>`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WorkReportV2 {
-    pub work: WorkReport,
     pub wall_ms: TimestampMs,
     pub outcomes: BrokerOutcomes,
 }
 
-impl Message for WorkReportV2 {
+impl Message for WorkReport {
     const SCHEMA: Schema = Schema { version: 2, level: 8, ..schema("WorkReport", 1) };
 }
 

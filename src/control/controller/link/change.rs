@@ -11,13 +11,13 @@ use crate::controller::request::{invalid, refuse};
 use crate::controller::{DecisionContext, RECORDS_MAX, Refusal, protection};
 use crate::metadata::link::{
     AddedOptions, Intent, Link, LinkAdditions, LinkOptions, LinkedAcl, LinkedRole, LinkedSetting,
-    Mirror, MirrorTopic, RoleSync, Setting, SourceAccess, Start, schema,
+    Mirror, MirrorTopic, RoleSync, Setting, SourceAccess, Start,
 };
 use crate::metadata::security::AclOperation;
 use crate::metadata::topic_use::TopicUse;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{Message, Schema};
+use crate::protocol::envelope::{Error, Message, Schema, Sealed};
 use crate::types::gather::Gather;
 
 const LINKS_MAX: usize = 32;
@@ -29,6 +29,21 @@ pub struct ChangeLink {
     pub name: String,
     pub change: LinkChange,
     pub dry_run: bool,
+    /// The options that the encoding of a [`LinkOptions`] leaves out. `None` keeps those that the link has.
+    pub(super) added_options: Option<AddedOptions>,
+    /// The topics that are to become mirrors, each with how it starts: created, adopted as it is, or replaced. This
+    /// includes former mirrors that were made writable (cut over).
+    pub starts: BTreeMap<String, Start>,
+    /// The existing local topics that are truncated before they become mirrors. The offsets to truncate to are in each
+    /// topic's `Start::Adopt` entry in `starts`.
+    pub truncates: BTreeSet<String>,
+    /// Users, quotas and group configs of this cluster that a link in the opposite direction has copied to the other
+    /// cluster. If they are unchanged here, this link manages them as if it had copied them from there.
+    pub copies: Vec<(Setting, LinkedSetting)>,
+    /// `role.sync.enable`. It applies only together with `added_options`, whose encoding leaves it out.
+    pub(super) syncs_roles: bool,
+    /// As `copies`, for roles. They apply only together with `added_options`.
+    pub role_copies: Vec<(String, LinkedRole)>,
 }
 
 /// An operator's change to a cluster link. An empty `topics` list selects all topics of the link, except in `Resync`,
@@ -69,61 +84,12 @@ pub enum LinkChange {
     Delete,
 }
 
-/// The fields of a cluster link change that [`ChangeLink`] has no room for.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddedChange {
-    pub options: Option<AddedOptions>,
-    /// The topics that are to become mirrors, each with how it starts: created, adopted as it is, or replaced. This
-    /// includes former mirrors that were made writable (cut over).
-    pub starts: BTreeMap<String, Start>,
-    /// The existing local topics that are truncated before they become mirrors. The offsets to truncate to are in each
-    /// topic's `Start::Adopt` entry in `starts`.
-    pub truncates: BTreeSet<String>,
-    /// Users, quotas and group configs of this cluster that a link in the opposite direction has copied to the other
-    /// cluster. This link manages them as if it had copied them from there.
-    pub copies: Vec<(Setting, LinkedSetting)>,
-    /// The same for roles, which `ChangeLinkV3` sends separately. It needs `options`.
-    #[serde(skip)]
-    pub role_copies: Vec<(String, LinkedRole)>,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ChangeLinkV2(pub ChangeLink, pub AddedChange);
-
-impl Message for ChangeLinkV2 {
-    const SCHEMA: Schema = Schema { version: 2, level: 7, ..ChangeLink::SCHEMA };
-}
-
-impl Request for ChangeLinkV2 {
-    type Reply = ();
-
-    fn access(&self) -> Access {
-        self.0.access()
-    }
-
-    fn is_change(&self) -> bool {
-        self.0.is_change()
-    }
-
-    fn summary(&self) -> String {
-        match Vec::from_iter(self.1.truncates.iter().map(String::as_str)).join(", ").as_str() {
-            "" => self.0.summary(),
-            topics => format!("{}, truncating {topics:.1000}", self.0.summary()),
-        }
-    }
-
-    fn decide(
-        &self,
-        image: &MetadataImage,
-        context: &DecisionContext<'_>,
-        _: &str,
-    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
-        Ok((self.0.records(&self.1, image, context)?, ()))
-    }
-}
-
 impl Message for ChangeLink {
-    const SCHEMA: Schema = schema("ChangeLink", 1);
+    const SCHEMA: Schema = Schema { name: "ChangeLink", number: 1, version: 3, level: 8 };
+
+    fn from_older(older: &Sealed) -> Result<Self, Error> {
+        super::bridge_8::read(older)
+    }
 }
 
 impl Request for ChangeLink {
@@ -138,6 +104,48 @@ impl Request for ChangeLink {
     }
 
     fn summary(&self) -> String {
+        match Vec::from_iter(self.truncates.iter().map(String::as_str)).join(", ").as_str() {
+            "" => self.action(),
+            topics => format!("{}, truncating {topics:.1000}", self.action()),
+        }
+    }
+
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        let mut records = self.records(image, context)?;
+        if self.added_options.is_some() {
+            records.extend(self.role_records(image));
+        }
+        Ok((records, ()))
+    }
+}
+
+impl ChangeLink {
+    pub fn new(name: &str, change: LinkChange, dry_run: bool) -> Self {
+        Self {
+            name: name.to_owned(),
+            change,
+            dry_run,
+            added_options: None,
+            starts: BTreeMap::new(),
+            truncates: BTreeSet::new(),
+            copies: Vec::new(),
+            syncs_roles: false,
+            role_copies: Vec::new(),
+        }
+    }
+
+    /// Also replaces the link's [`AddedOptions`], if `options` has a value.
+    pub fn with_options(self, options: Option<AddedOptions>) -> Self {
+        let syncs_roles = options.as_ref().is_some_and(|it| it.syncs_roles);
+        Self { added_options: options, syncs_roles, ..self }
+    }
+
+    fn action(&self) -> String {
         let name = &self.name;
         let (verb, topics) = match &self.change {
             LinkChange::Create { access, .. } => {
@@ -160,26 +168,14 @@ impl Request for ChangeLink {
         }
     }
 
-    fn decide(
-        &self,
-        image: &MetadataImage,
-        context: &DecisionContext<'_>,
-        _: &str,
-    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
-        Ok((self.records(&AddedChange::default(), image, context)?, ()))
-    }
-}
-
-impl ChangeLink {
     fn records(
         &self,
-        added: &AddedChange,
         image: &MetadataImage,
         context: &DecisionContext<'_>,
     ) -> Result<Vec<MetadataRecord>, Refusal> {
         let name = &self.name;
         let (before, mut additions) = (image.link(name), image.link_additions(name));
-        let mut edit = Edit { image, name, added, records: Vec::new() };
+        let mut edit = Edit { image, name, starts: &self.starts, records: Vec::new() };
         let mut link = match (&self.change, before.clone()) {
             (LinkChange::Create { access, source_cluster_id, options, pending }, _) => {
                 let link = Link {
@@ -200,31 +196,31 @@ impl ChangeLink {
                 link
             }
         };
-        for (topic, start) in &added.starts {
+        for (topic, start) in &self.starts {
             link.is_cut_over = false;
             link.pending.insert(topic.clone(), start.clone());
         }
         for (topic, start) in &link.pending {
             let is_new = before.as_ref().and_then(|it| it.pending.get(topic)) != Some(start);
-            if added.truncates.contains(topic) {
+            if self.truncates.contains(topic) {
                 protection::check(image, "truncate", topic)?;
             } else if is_new && matches!(start, Start::Replace { .. }) {
                 protection::check(image, "replace", topic)?;
             }
         }
-        for (setting, mark) in &added.copies {
+        for (setting, mark) in &self.copies {
             if setting.value_in(image).is_some_and(|it| LinkedSetting::of(&it) == *mark) {
                 edit.records.push(MetadataRecord::put_row(&(name.clone(), setting.clone()), mark));
             }
         }
-        additions.options = added.options.clone().unwrap_or(additions.options);
-        // Only `ChangeLinkV3` changes that option.
+        additions.options = self.added_options.clone().unwrap_or(additions.options);
+        // That option has a row of its own, so changing it must not rewrite the link's row.
         let syncs_roles = image.rows::<RoleSync>().get(name).is_some();
         link.options.added = AddedOptions { syncs_roles, ..additions.options.clone() };
         additions
             .truncates
-            .retain(|it| link.pending.contains_key(it) && !added.starts.contains_key(it));
-        additions.truncates.extend(added.truncates.iter().cloned());
+            .retain(|it| link.pending.contains_key(it) && !self.starts.contains_key(it));
+        additions.truncates.extend(self.truncates.iter().cloned());
         let is_deleted = matches!(self.change, LinkChange::Delete);
         let next = (!is_deleted).then_some(additions);
         match next {
@@ -308,7 +304,7 @@ fn check_row(link: &Link) -> Result<(), Refusal> {
 struct Edit<'a> {
     image: &'a MetadataImage,
     name: &'a String,
-    added: &'a AddedChange,
+    starts: &'a BTreeMap<String, Start>,
     records: Vec<MetadataRecord>,
 }
 
@@ -448,19 +444,19 @@ impl<'a> Edit<'a> {
         }
         for (topic, row) in self.choose(&[])? {
             // Another command may have made it a mirror since this one looked.
-            if let Some(Start::Adopt { ends, .. }) = self.added.starts.get(&*topic.name) {
+            if let Some(Start::Adopt { ends, .. }) = self.starts.get(&*topic.name) {
                 let cut_at = |id| Some(self.image.rows::<Mirror>().get(&id)?.cut_over?.offset);
                 if !topic.partition_ids().map(cut_at).eq(ends.iter().copied().map(Some)) {
                     return invalid(format!("{} has changed meanwhile; try again", topic.name));
                 }
             }
             // It is read-only from now on, because further writes would be set aside too.
-            if row.intent == Intent::Stop && self.added.starts.contains_key(&*topic.name) {
+            if row.intent == Intent::Stop && self.starts.contains_key(&*topic.name) {
                 self.put(topic, MirrorTopic { intent: Intent::RollBack, ..row });
             }
         }
         let mut replaced = names.to_vec();
-        replaced.retain(|it| !self.added.starts.contains_key(it));
+        replaced.retain(|it| !self.starts.contains_key(it));
         if replaced.is_empty() {
             return Ok(());
         }

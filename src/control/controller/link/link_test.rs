@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::codec::testing::Golden;
+use crate::controller::bridge_8::{read_call, read_reply, write_call, write_reply};
 use crate::controller::envelope::Request;
 use crate::controller::test_support::{CLUSTER, World};
-use crate::metadata::link::{CutOver, Intent, SourceAccess};
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
+use crate::metadata::link::{AddedOptions, CutOver, Intent, SourceAccess, Start};
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType, SecurityRecord,
 };
 use crate::metadata::test_support::{apply, uuid};
+use crate::protocol::envelope::{Form, Message, Sealed};
 use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
 
 const SOURCE: &str = "source";
@@ -20,7 +23,7 @@ fn send<R: Request>(world: &mut World, request: &R) -> Result<R::Reply, Refusal>
 }
 
 fn change(world: &mut World, change: LinkChange) -> Result<(), Refusal> {
-    send(world, &ChangeLink { name: "l".to_owned(), change, dry_run: false })
+    send(world, &ChangeLink::new("l", change, false))
 }
 
 fn create(source_cluster_id: String) -> LinkChange {
@@ -220,15 +223,69 @@ fn a_link_removes_only_the_acls_that_it_created() {
     assert_eq!(Vec::from_iter(world.image.acls().keys()), [acl("local")]);
 }
 
+/// Passes `request` and its reply through `form`. Returns the version that the controller received.
+fn send_in(world: &mut World, form: Form, request: &ChangeLink) -> u16 {
+    let call = ControllerCall::new("", request.to_request());
+    let (received, form) = read_call(write_call(&call, form).into_owned());
+    let ControllerRequest::Numbered(numbered) = received.request.clone() else { panic!() };
+    let reply = write_reply(world.call(received.request), form);
+    ChangeLink::read_reply(&read_reply(&call.request, reply).unwrap()).unwrap();
+    numbered.sealed().version()
+}
+
+fn alter(added: Option<AddedOptions>) -> ChangeLink {
+    let change = LinkChange::Alter { access: None, options: LinkOptions::default() };
+    ChangeLink::new("l", change, false).with_options(added)
+}
+
+#[test]
+fn a_change_keeps_role_sync_unless_it_has_options_and_level_8_sends_the_versions_of_0_4_0() {
+    for (form, versions) in [(Form::Level8, [3, 1, 2, 3]), (Form::Current, [3; 4])] {
+        let mut world = mirroring();
+        let roles = AddedOptions { syncs_roles: true, ..AddedOptions::default() };
+        let mut starting = alter(None);
+        starting.starts.insert("u".to_owned(), Start::New);
+        let steps = [
+            (alter(Some(roles)), true),
+            (ChangeLink::new("l", LinkChange::Pause { topics: Vec::new() }, false), true),
+            (starting, true),
+            (alter(Some(AddedOptions::default())), false),
+        ];
+        for ((request, syncs_roles), version) in steps.into_iter().zip(versions) {
+            assert_eq!(send_in(&mut world, form, &request), version);
+            assert_eq!(world.image.link("l").unwrap().options.added.syncs_roles, syncs_roles);
+        }
+        let link = world.image.link("l").unwrap();
+        assert!(link.is_paused && link.pending.contains_key("u"));
+    }
+}
+
+#[test]
+fn an_older_version_is_answered_in_that_version() {
+    let pause = ChangeLink::new("l", LinkChange::Pause { topics: Vec::new() }, false);
+    let older = bridge_8::write(&Sealed::new(&pause)).unwrap();
+    let reply = mirroring().call(ControllerRequest::Numbered(older.into())).unwrap();
+    let ControllerReply::Numbered { reply, .. } = reply else { panic!() };
+    assert_eq!((reply.number(), reply.version()), (ChangeLink::SCHEMA.number, 1));
+}
+
+#[test]
+fn options_in_version_2_are_refused() {
+    let ChangeLink { name, change, starts, truncates, copies, .. } = alter(None);
+    let fields = (name, change, false, Some(AddedOptions::default()), starts, truncates, copies);
+    let request = ControllerRequest::Numbered(Sealed::under(bridge_8::V2, &fields).into());
+    assert_eq!(mirroring().refused(request), ErrorCode::UnsupportedVersion);
+}
+
 #[test]
 fn the_requests_match_their_golden_bytes() {
     Golden::new("link-added-requests")
-        .with::<ChangeLinkV2>("ChangeLinkV2")
+        .with_bytes_of::<bridge_8::ChangeLinkV2>("ChangeLinkV2")
         .with::<KeepLink>("KeepLink")
         .with::<SyncSettings>("SyncSettings")
         .check();
     Golden::new("link-requests")
-        .with::<ChangeLink>("ChangeLink")
+        .with_bytes_of::<bridge_8::ChangeLinkV1>("ChangeLink")
         .with::<UpdateMirrors>("UpdateMirrors")
         .with::<<UpdateMirrors as Request>::Reply>("UpdateMirrorsReply")
         .with::<SyncTopics>("SyncTopics")

@@ -4,6 +4,7 @@
 //! partition sends [`UpdateMirrors`]. The functions here keep other requests away from mirror topics.
 
 mod acls;
+pub(super) mod bridge_8;
 mod change;
 #[cfg(test)]
 mod link_test;
@@ -14,11 +15,9 @@ mod topics;
 mod upkeep;
 
 pub use self::acls::SyncAcls;
-pub use self::change::{
-    AddedChange, ChangeLink, ChangeLinkV2, LinkChange, check_link_name, topic_flags, unknown_link,
-};
+pub use self::change::{ChangeLink, LinkChange, check_link_name, topic_flags, unknown_link};
 pub use self::mirrors::{MirrorUpdate, UpdateMirrors};
-pub use self::roles::{ChangeLinkV3, SyncRole};
+pub use self::roles::SyncRole;
 pub use self::settings::SyncSettings;
 pub(super) use self::settings::accepted;
 pub use self::topics::{SyncTopics, WantedTopic};

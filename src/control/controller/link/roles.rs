@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChangeLinkV2, unknown_link};
+use super::{ChangeLink, unknown_link};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::request::invalid;
 use crate::controller::roles::replace_role;
@@ -15,55 +15,21 @@ use crate::metadata::security::AclBinding;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 
-/// A change of a link that also sets `role.sync.enable`.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ChangeLinkV3 {
-    pub change: ChangeLinkV2,
-    pub syncs_roles: bool,
-    /// Roles of this cluster that a link in the opposite direction has copied to the other cluster. If they are unchanged
-    /// here, this link manages them as if it had copied them from there.
-    pub copies: Vec<(String, LinkedRole)>,
-}
-
-impl Message for ChangeLinkV3 {
-    const SCHEMA: Schema = Schema { version: 3, level: 8, ..ChangeLinkV2::SCHEMA };
-}
-
-impl Request for ChangeLinkV3 {
-    type Reply = ();
-
-    fn access(&self) -> Access {
-        self.change.access()
-    }
-
-    fn is_change(&self) -> bool {
-        self.change.is_change()
-    }
-
-    fn summary(&self) -> String {
-        self.change.summary()
-    }
-
-    fn decide(
-        &self,
-        image: &MetadataImage,
-        context: &DecisionContext<'_>,
-        principal: &str,
-    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
-        let ((mut records, ()), link) =
-            (self.change.decide(image, context, principal)?, &self.change.0.name);
+impl ChangeLink {
+    pub(super) fn role_records(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
+        let (link, mut records) = (&self.name, Vec::new());
         match (self.syncs_roles, image.rows::<RoleSync>().get(link)) {
             (true, None) => records.push(MetadataRecord::put_row(link, &RoleSync)),
             (false, Some(_)) => records.push(MetadataRecord::remove_row::<RoleSync>(link)),
             _ => {}
         }
         let roles = image.roles();
-        for (role, mark) in &self.copies {
+        for (role, mark) in &self.role_copies {
             if roles.get(role).is_some_and(|it| LinkedRole::of(it) == *mark) {
                 records.push(MetadataRecord::put_row(&(link.clone(), role.clone()), mark));
             }
         }
-        Ok((records, ()))
+        records
     }
 }
 
@@ -143,7 +109,7 @@ mod tests {
     #[test]
     fn the_requests_and_rows_match_their_golden_bytes() {
         Golden::new("link-roles")
-            .with::<ChangeLinkV3>("ChangeLinkV3")
+            .with_bytes_of::<ChangeLink>("ChangeLinkV3")
             .with::<SyncRole>("SyncRole")
             .with::<RoleSync>("RoleSync")
             .with::<LinkedRole>("LinkedRole")

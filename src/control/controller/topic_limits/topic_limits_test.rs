@@ -304,7 +304,7 @@ fn a_limit_holds_up_only_that_part_of_a_mirror_which_breaks_it() {
         options: LinkOptions::default(),
         pending: BTreeMap::new(),
     };
-    send(&mut world, &ChangeLink { name: "l".to_owned(), change, dry_run: false }).unwrap();
+    send(&mut world, &ChangeLink::new("l", change, false)).unwrap();
     limit(&mut world, "p.", Limits { max_partitions: Some(2), ..TEN_DAYS });
     assert_refused(sync(&mut world, 1, 3, &[]), "to 3 partitions");
     assert_refused(sync(&mut world, 1, 2, &[("retention.ms", "-1")]), "forever");

@@ -9,6 +9,7 @@ mod options;
 mod ownership;
 mod roles;
 mod view;
+pub mod whole_options;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -50,6 +50,33 @@ impl Golden {
         self
     }
 
+    /// As [`Golden::with`], for a type whose fields were renamed or regrouped since its samples were recorded as `name`.
+    /// Only their bytes are compared. One more sample records the present fields.
+    pub fn with_bytes_of<T: Serialize + DeserializeOwned>(mut self, name: &str) -> Self {
+        let known = self.recorded_as(name);
+        for Sample { label, text, value } in samples::<T>(name) {
+            let bytes = super::encode(&value);
+            if label == name {
+                self = self.with_bytes(&format!("{name}/fields"), &text, &bytes);
+            }
+            let (description, _) =
+                known.get(&label).and_then(|it| it.split_once('\t')).expect(&label);
+            self = self.with_bytes(&label, description, &bytes);
+        }
+        self
+    }
+
+    /// Accepts the samples recorded as `name`, whose type is no longer sent or stored.
+    pub fn retired(mut self, name: &str) -> Self {
+        self.lines.append(&mut self.recorded_as(name));
+        self
+    }
+
+    fn recorded_as(&self, name: &str) -> BTreeMap<String, String> {
+        let all = LEVELS.iter().flat_map(|level| recorded(level, self.group));
+        all.filter(|(label, _)| label.split('/').next() == Some(name)).collect()
+    }
+
     /// Adds bytes that the caller encoded, such as a whole file.
     pub fn with_bytes(mut self, label: &str, description: &str, bytes: &[u8]) -> Self {
         let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

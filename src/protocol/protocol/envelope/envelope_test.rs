@@ -52,6 +52,23 @@ fn a_registry_refuses_a_number_twice() {
 }
 
 #[test]
+#[should_panic(expected = "a number is taken")]
+fn a_registry_refuses_the_number_of_a_retired_version() {
+    const ENTRIES: &[(Schema, ())] =
+        &[(schema("A", 1), ()), (Schema { version: 2, ..schema("B", 1) }, ())];
+    Registry::new(ENTRIES);
+}
+
+#[test]
+fn a_refused_version_names_the_side_to_upgrade() {
+    const REGISTRY: Registry<()> = Registry::new(&[(SCHEMA, ())]);
+    for (version, remedy) in [(2, "upgrade the program that sent it"), (4, "upgrade this node")] {
+        let sealed = Sealed::under(Schema { version, ..SCHEMA }, &());
+        assert!(REGISTRY.handler_of(&sealed).unwrap_err().to_string().ends_with(remedy));
+    }
+}
+
+#[test]
 #[should_panic(expected = "released binaries support this format level")]
 fn a_registry_refuses_an_old_level() {
     const ENTRIES: &[(Schema, ())] = &[(Schema { level: LEVEL_MIN - 1, ..schema("A", 1) }, ())];

@@ -56,6 +56,8 @@ pub enum Error {
     UnknownKind(u16),
     #[error("version {version} of {name} is unknown to this release; upgrade this node")]
     UnknownVersion { name: &'static str, version: u16 },
+    #[error("version {version} of {name} is no longer served; upgrade the program that sent it")]
+    RetiredVersion { name: &'static str, version: u16 },
     #[error(transparent)]
     Malformed(#[from] codec::Error),
 }
@@ -112,6 +114,10 @@ impl Sealed {
         self.number
     }
 
+    pub fn version(&self) -> u16 {
+        self.version
+    }
+
     /// The bytes of the encoded envelope.
     pub fn size(&self) -> usize {
         HEADER_SIZE + self.body.len()
@@ -137,7 +143,11 @@ impl Sealed {
     }
 
     fn unknown_version(&self, known: Schema) -> Error {
-        Error::UnknownVersion { name: known.name, version: self.version }
+        let (name, version) = (known.name, self.version);
+        match version < known.version {
+            true => Error::RetiredVersion { name, version },
+            false => Error::UnknownVersion { name, version },
+        }
     }
 }
 
@@ -153,20 +163,22 @@ impl<H> Registry<H> {
     ///
     /// # Panics
     /// If a kind needs a format level that older releases support, if its versions are not listed in
-    /// order from 1, or if its number is already used. In a constant this is a compile error.
+    /// order and without a gap, or if its number is already used. In a constant this is a compile error.
     pub const fn new(entries: &'static [(Schema, H)]) -> Self {
         let mut at = 0;
         while at < entries.len() {
             let schema = entries[at].0;
             assert!(schema.level >= LEVEL_MIN, "released binaries support this format level");
-            let (mut earlier, mut version) = (0, 1);
+            let (mut earlier, mut follows) = (0, true);
             while earlier < at {
-                if entries[earlier].0.number == schema.number {
-                    version += 1;
+                let other = entries[earlier].0;
+                if other.number == schema.number {
+                    follows = other.name.eq_ignore_ascii_case(schema.name)
+                        && other.version + 1 == schema.version;
                 }
                 earlier += 1;
             }
-            assert!(schema.version == version, "a number is taken, or a version is missing");
+            assert!(follows, "a number is taken, or a version is missing");
             at += 1;
         }
         Self(entries)

@@ -1,25 +1,28 @@
 //! The native calls with which a client asks one broker about cluster links. `cluster::links` builds
 //! its commands from these calls.
 
-pub mod since_level_7;
-pub mod since_level_8;
+pub(super) mod bridge_8;
+#[cfg(test)]
+mod formats_test;
+mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::AclOperation::{Alter, Describe, Read};
+pub use self::source::{AskSource, ReadWriteRules};
+use super::AclOperation::{Alter, Describe};
 use super::envelope::{ClientCall, Query};
 use super::{BrokerService, RequestContext, Resource, Service};
-use crate::broker::link::inspect::{InspectSource, InspectSourceV2, Inspection};
-use crate::broker::link::questions::{Answer, Question};
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::{AwaitSync, Subject, SyncStatus};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
-use crate::metadata::link::{MirrorTopic, schema};
+use crate::link::source::{Credentials, ExportCredentials};
+use crate::metadata::link::{MirrorTopic, level_7_schema};
 use crate::metadata::security::AclBinding;
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::security::audit::Change;
 use crate::types::TopicId;
@@ -30,7 +33,7 @@ use crate::types::gather::Gather;
 pub struct DescribeLinks(pub Option<String>);
 
 impl Message for DescribeLinks {
-    const SCHEMA: Schema = schema("DescribeLinks", 41);
+    const SCHEMA: Schema = Schema { name: "DescribeLinks", number: 41, version: 4, level: 9 };
 }
 
 impl ClientCall for DescribeLinks {
@@ -96,22 +99,6 @@ impl Service {
     }
 }
 
-impl ClientCall for InspectSource {
-    type Reply = Inspection;
-
-    fn access(&self) -> Access {
-        Access::Cluster(Alter)
-    }
-
-    async fn serve(
-        self,
-        service: &BrokerService,
-        context: &RequestContext,
-    ) -> Result<Inspection, Refusal> {
-        Ok(InspectSourceV2::from(self).serve(service, context).await?.0)
-    }
-}
-
 impl ClientCall for AwaitSync {
     type Reply = Option<SyncStatus>;
 
@@ -128,81 +115,91 @@ impl ClientCall for AwaitSync {
     }
 }
 
+/// A call that asks whether the last records of a topic can be truncated. The reply is the reason
+/// why not, or `None` if they can.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct AskSource {
-    pub link: String,
-    pub question: Question,
+pub struct CheckTruncation(pub TopicId);
+
+impl Message for CheckTruncation {
+    const SCHEMA: Schema = level_7_schema("CheckTruncation", 45);
 }
 
-impl Message for AskSource {
-    const SCHEMA: Schema = schema("AskSource", 43);
-}
+impl ClientCall for CheckTruncation {
+    type Reply = Option<String>;
 
-impl AskSource {
-    /// The audit event for this request, if it changes the link's source cluster. `None` if it only
-    /// reads.
-    fn change(&self) -> Option<Change> {
-        let (operation, mut details) = match &self.question {
-            Question::Ends { .. }
-            | Question::Read { .. }
-            | Question::CheckFence
-            | Question::WriteLimits { .. }
-            | Question::Commit { dry_run: true, .. }
-            | Question::NewProducer => return None,
-            Question::SetFence { topics, is_fenced } => {
-                ("FenceLinkSource", json!({ "topics": topics, "fenced": is_fenced }))
-            }
-            Question::Write { partition, offset, .. } => (
-                "WriteToLinkSource",
-                json!({ "partition": partition.to_string(), "offset": offset }),
-            ),
-            Question::Commit { group, .. } => ("CommitAtLinkSource", json!({ "group": group })),
-        };
-        details["link"] = self.link.as_str().into();
-        Some(Change::new(operation, "Cluster", AclBinding::CLUSTER_NAME).with(details))
+    fn access(&self) -> Access {
+        Access::Cluster(Alter)
+    }
+
+    async fn serve(
+        self,
+        service: &BrokerService,
+        _: &RequestContext,
+    ) -> Result<Self::Reply, Refusal> {
+        Ok(service.node.image().truncation_obstacle(self.0).map(str::to_owned))
     }
 }
 
-impl ClientCall for AskSource {
-    type Reply = Answer;
+/// A call that allows a cluster link to overwrite the offsets that a group has committed on this
+/// cluster for `topics`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReleaseGroup {
+    pub link: String,
+    pub group: String,
+    pub topics: Vec<String>,
+}
+
+impl Message for ReleaseGroup {
+    const SCHEMA: Schema = level_7_schema("ReleaseGroup", 47);
+}
+
+impl ClientCall for ReleaseGroup {
+    type Reply = ();
 
     fn access(&self) -> Access {
-        let only_reads = matches!(self.question, Question::Ends { .. } | Question::Read { .. });
-        Access::Cluster(if only_reads { Describe } else { Alter })
+        Access::Cluster(Alter)
     }
 
     async fn serve(
         self,
         service: &BrokerService,
         context: &RequestContext,
-    ) -> Result<Answer, Refusal> {
-        self.answer(&[], service, context).await
+    ) -> Result<Self::Reply, Refusal> {
+        service.broker.check_knows_links()?;
+        let mut trail = service.trail(context, || {
+            [Change::new("ResyncGroup", "Group", &self.group).with(json!({ "link": self.link }))]
+        });
+        let released = service.broker.release_group(&self.link, &self.group, &self.topics).await;
+        trail.finish(released.as_ref().err().map(|it| it.code));
+        released
     }
 }
 
-impl AskSource {
-    async fn answer(
-        &self,
-        metadata: &[String],
+/// Exporting SCRAM credentials needs Alter on the cluster, with which the caller could set every
+/// password anyway.
+impl ClientCall for ExportCredentials {
+    type Reply = Credentials;
+
+    fn access(&self) -> Access {
+        Access::Cluster(Alter)
+    }
+
+    async fn serve(
+        self,
         service: &BrokerService,
         context: &RequestContext,
-    ) -> Result<Answer, Refusal> {
-        match &self.question {
-            Question::Read { partition, .. } => {
-                service.authorize(context, Read, Resource::Topic(&partition.topic))?
-            }
-            Question::Ends { topics } if !service.allows(context, Alter, Resource::Cluster) => {
-                topics
-                    .iter()
-                    .try_for_each(|it| service.authorize(context, Describe, Resource::Topic(it)))?;
-            }
-            _ => {}
-        }
+    ) -> Result<Self::Reply, Refusal> {
         service.broker.check_knows_links()?;
-        let mut trail = service.trail(context, || self.change());
-        let answer = service.broker.ask_source(&self.link, &self.question, metadata).await;
-        trail.finish(answer.as_ref().err().map(|it| it.code));
-        answer
+        if service.broker.identity().cluster_id().is_none_or(|id| id.to_string() != self.cluster_id)
+        {
+            return Err(Refusal::new(ErrorCode::InconsistentClusterId, "this is another cluster"));
+        }
+        service
+            .trail(context, || {
+                [Change::new("ExportCredentials", "Cluster", AclBinding::CLUSTER_NAME)]
+            })
+            .finish(None);
+        Ok(service.node.image().scram_users().iter().gather())
     }
 }
 
@@ -210,12 +207,12 @@ impl AskSource {
 pub fn hide(status: &mut LinkStatus, is_visible: impl Fn(Resource<'_>) -> bool) {
     let hidden = status.mirrors.extract_if(.., |it| !is_visible(Resource::Topic(&it.name.topic)));
     status.hidden_topics += hidden.map(|it| it.topic_id).gather::<BTreeSet<_>>().len();
-    for topics in [&mut status.pending, &mut status.added.fenced, &mut status.added.deleted] {
+    for topics in [&mut status.pending, &mut status.fenced, &mut status.deleted] {
         topics.retain(|name| is_visible(Resource::Topic(name)));
     }
     status.options.added.reversed.retain(|name| is_visible(Resource::Topic(name)));
     // A digest of credentials would let the caller test passwords.
-    status.added.changed_settings.clear();
+    status.changed_settings.clear();
     let Some(sync) = &mut status.sync else { return };
     sync.offsets_held_by.take_if(|(topic, _)| !is_visible(Resource::Topic(topic)));
     sync.notes.retain(|note| match &note.subject {
@@ -223,24 +220,4 @@ pub fn hide(status: &mut LinkStatus, is_visible: impl Fn(Resource<'_>) -> bool) 
         Subject::Topic(name) => is_visible(Resource::Topic(name)),
         Subject::Group(name) => is_visible(Resource::Group(name)),
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec::testing::Golden;
-
-    #[test]
-    fn the_calls_and_their_replies_match_their_golden_bytes() {
-        Golden::new("link-calls")
-            .with::<DescribeLinks>("DescribeLinks")
-            .with::<LinkStatus>("LinkStatus")
-            .with::<InspectSource>("InspectSource")
-            .with::<Inspection>("Inspection")
-            .with::<AwaitSync>("AwaitSync")
-            .with::<AskSource>("AskSource")
-            .with::<Answer>("SourceAnswer")
-            .check();
-        Golden::new("mirror-topics").with::<ListMirrorTopics>("ListMirrorTopics").check();
-    }
 }

@@ -31,7 +31,7 @@ use crate::link::plan::Plan;
 pub use crate::link::plan::{Note, Subject};
 use crate::link::source::{Bound, Layout, Source};
 use crate::metadata::MetadataImage;
-use crate::metadata::link::{Link, LinkOptions, schema};
+use crate::metadata::link::{Link, LinkOptions};
 use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -90,7 +90,7 @@ pub struct AwaitSync {
 }
 
 impl Message for AwaitSync {
-    const SCHEMA: Schema = schema("AwaitSync", 40);
+    const SCHEMA: Schema = Schema { name: "AwaitSync", number: 40, version: 2, level: 9 };
 }
 
 impl PeerCall for AwaitSync {
@@ -121,7 +121,7 @@ impl PeerCall for AwaitSync {
 impl Broker {
     pub async fn await_link_sync(&self, call: AwaitSync) -> Result<Option<SyncStatus>, Refusal> {
         let Some(coordinator) = self.image().link_coordinator() else { return Ok(None) };
-        match self.ask_broker(coordinator, call, 2 * AWAIT_MAX).await {
+        match self.ask_bridged(coordinator, call, 2 * AWAIT_MAX).await {
             Err(refusal) if refusal.code == ErrorCode::NetworkException => Ok(None),
             answer => answer,
         }
@@ -255,8 +255,8 @@ impl Syncer {
             let new =
                 pass.plan(&image).topics(&mut notes).into_iter().filter(|it| it.present.is_none());
             notes.extend(new.map(|it| {
-                let paused = NoteReason::NotMirrored { cause: "the link is paused".to_owned() };
-                Subject::Topic(it.name.to_owned()).problem(paused.to_string())
+                let reason = NoteReason::NotMirrored { cause: "the link is paused".to_owned() };
+                Note { subject: Subject::Topic(it.name.to_owned()), reason, is_problem: true }
             }));
         }
         let ends = if is_copying && link.options.syncs_offsets {
@@ -290,7 +290,7 @@ pub(super) fn bounded(notes: Vec<Note>) -> Vec<Note> {
         kept.append(&mut notes);
         kept.extend((more > 0).then(|| Note {
             subject: Subject::Link,
-            text: format!("and {more} more"),
+            reason: NoteReason::Other(format!("and {more} more")),
             is_problem,
         }));
     }

@@ -74,11 +74,12 @@ impl ReplicaFault {
 }
 
 impl NoteReason {
-    pub fn of(text: &str) -> Option<Self> {
+    pub fn of(text: &str) -> Self {
         let not_mirrored =
             text.split_once(": ").map(|it| Self::NotMirrored { cause: it.1.to_owned() });
         let fences = between(text, ": ", " ").and_then(|it| it.parse().ok());
         exact(text, [not_mirrored, Some(Self::HasMembers), fences.map(Self::FencesNotCopied)])
+            .unwrap_or_else(|| Self::Other(text.to_owned()))
     }
 }
 

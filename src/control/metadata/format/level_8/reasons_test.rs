@@ -100,9 +100,10 @@ fn notes() {
         ),
     ] {
         assert_eq!(reason.to_string(), text);
-        assert_eq!(NoteReason::of(text), Some(reason));
+        assert_eq!(NoteReason::of(text), reason);
     }
-    assert_eq!(NoteReason::of("not copied: 2 ACLs on the cluster"), None);
+    let other = "not copied: 2 ACLs on the cluster";
+    assert_eq!(NoteReason::of(other), NoteReason::Other(other.to_owned()));
 }
 
 #[test]

@@ -290,7 +290,11 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
     let copied: Vec<_> = copied.collect();
     if pass.wanted.is_some() {
         let in_use = pass.source.with_members(pass.layout, &copied).await;
-        let note = |name| Subject::Group(name).remark(NoteReason::HasMembers.to_string());
+        let note = |name| Note {
+            subject: Subject::Group(name),
+            reason: NoteReason::HasMembers,
+            is_problem: false,
+        };
         held.notes.extend(in_use.into_iter().map(note));
     }
     held

@@ -23,7 +23,7 @@ async fn submit<R: Request>(nodes: &Nodes, request: R) -> R::Reply {
 }
 
 async fn change(nodes: &Nodes, change: LinkChange) {
-    submit(nodes, ChangeLink { name: "l".to_owned(), change, dry_run: false }).await;
+    submit(nodes, ChangeLink::new("l", change, false)).await;
 }
 
 /// Creates a link and one mirror partition of a source that never answers.
@@ -109,7 +109,10 @@ async fn a_broker_that_has_not_seen_a_cut_over_moves_no_group_past_it() {
     // The leader has cut over at 5, and has taken three local writes.
     let notes = copy(broker, &group, id, 8).await;
     assert_eq!(committed(broker, &group).await, 5);
-    assert!(notes[0].is_problem && notes[0].text.contains("metadata is current"), "{notes:?}");
+    assert!(
+        notes[0].is_problem && notes[0].to_string().contains("metadata is current"),
+        "{notes:?}"
+    );
 
     // The metadata arrives while the copy waits for it.
     tokio::join!(biased; copy(broker, &group, id, 8), async { drop(held) });
