@@ -100,7 +100,7 @@ async fn decide(
         let verdicts = DryRun::read_reply(&reply)?;
         let decided;
         (decided, changes) = changes.split_at(verdicts.len().clamp(1, changes.len()));
-        refusals.extend(decided.iter().zip(verdicts).filter_map(|(it, v)| Some((it.0, v.err()?))));
+        refusals.extend(decided.iter().zip(verdicts).filter_map(|(it, v)| Some((it.0, v?.into()))));
         parts += 1;
     }
     Ok((refusals, parts))

@@ -12,12 +12,11 @@ use super::{
     MorePartitions, RECORDS_MAX, Refusal, configs, create_partitions, topics,
 };
 use crate::metadata::protection::Scope;
-use crate::metadata::reasons::RefusalReason;
 use crate::metadata::security::AclOperation;
 use crate::metadata::topic_limits::Limits;
 use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::protocol::{ErrorCode, RefusalReason};
 use crate::types::ConfigResource;
 use crate::types::random::Seeded;
 
@@ -34,6 +33,27 @@ pub enum TopicChange {
     Create(CreatableTopic),
     AddPartitions(MorePartitions),
     Configure { topic: String, operations: Vec<(String, ConfigOperation)> },
+}
+
+/// The refusal of one change, with the reason that a refusal's own bytes lack.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Objection(Refusal, Option<Box<RefusalReason>>);
+
+impl Objection {
+    fn new(mut refusal: Refusal) -> Self {
+        // The controller does not know whether the caller may describe the other topic.
+        if let Some(RefusalReason::NameCollision { name, .. }) = refusal.reason.as_deref() {
+            refusal = RefusalReason::NameCollision { name: name.clone(), existing: None }.into();
+        }
+        let reason = refusal.reason.take();
+        Self(refusal, reason)
+    }
+}
+
+impl From<Objection> for Refusal {
+    fn from(Objection(refusal, reason): Objection) -> Self {
+        Self { reason, ..refusal }
+    }
 }
 
 type Verdict = Result<(), Refusal>;
@@ -71,7 +91,7 @@ impl Message for DryRun {
 
 impl Request for DryRun {
     /// The verdicts on the first changes: as many as fit into one request, and at least one.
-    type Reply = Vec<Verdict>;
+    type Reply = Vec<Option<Objection>>;
 
     fn access(&self) -> Access {
         let limits = (!self.limits.is_empty()).then_some(Access::Cluster(AclOperation::Alter));
@@ -92,7 +112,7 @@ impl Request for DryRun {
         image: &MetadataImage,
         context: &DecisionContext<'_>,
         _: &str,
-    ) -> Result<(Vec<MetadataRecord>, Vec<Verdict>), Refusal> {
+    ) -> Result<(Vec<MetadataRecord>, Self::Reply), Refusal> {
         if self.limits.len() > RECORDS_MAX {
             let message = format!("a dry run takes at most {RECORDS_MAX} limits");
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
@@ -120,13 +140,13 @@ impl Request for DryRun {
         let rows = self.limits.iter().map(|(scope, it)| MetadataRecord::put_row(scope, it));
         let mut trial = Trial { image: with_records(image, &Vec::from_iter(rows))?, found: vec![] };
         trial.add(&created.0, topics::create(&trial.image, context, &created.1, false)?)?;
-        for ((_, verdict), topic) in trial.found.iter_mut().zip(&created.1) {
-            hide_collision(verdict, &topic.name);
-        }
         trial.add(&grown.0, create_partitions::create(&trial.image, context, &grown.1, false))?;
         trial.add(&configured.0, configs::alter(&trial.image, &configured.1, false)?)?;
         trial.found.sort_by_key(|(index, _)| *index);
-        Ok((Vec::new(), trial.found.into_iter().map(|(_, it)| it).collect()))
+        Ok((
+            Vec::new(),
+            trial.found.into_iter().map(|(_, it)| it.err().map(Objection::new)).collect(),
+        ))
     }
 }
 
@@ -152,15 +172,5 @@ impl Trial {
         self.found.extend(indexes.iter().copied().zip(verdicts));
         self.image = with_records(&self.image, &decision.records)?;
         Ok(())
-    }
-}
-
-/// The controller does not know whether the caller may describe the topic with which `name` collides.
-fn hide_collision(verdict: &mut Verdict, name: &str) {
-    if let Err(refusal) = verdict
-        && refusal.code == ErrorCode::InvalidTopicException
-        && topics::check_new_name(name).is_ok()
-    {
-        *refusal = RefusalReason::NameCollision { name: name.to_owned(), existing: None }.into();
     }
 }

@@ -1,10 +1,10 @@
 //! Tests of the dry run of several changes.
 
-use super::dry_run::{DryRun, TopicChange};
+use super::dry_run::{DryRun, Objection, TopicChange};
 use super::envelope::{Access, Request};
 use super::test_support::{World, creatable};
 use super::topic_limits::ChangeLimits;
-use super::{ConfigOperation, ControllerRequest, MorePartitions};
+use super::{ConfigOperation, ControllerRequest, MorePartitions, Refusal};
 use crate::codec::testing::Golden;
 use crate::metadata::protection::Scope;
 use crate::metadata::security::AclOperation;
@@ -40,7 +40,10 @@ fn run(world: &mut World, limits: &[(Scope, Limits)], changes: &[TopicChange]) -
     let request = DryRun { limits: limits.to_vec(), changes: changes.to_vec() };
     let verdicts = DryRun::read_reply(&world.call(request.to_request()).unwrap()).unwrap();
     assert_eq!(world.log.len(), batches);
-    verdicts.into_iter().map(|it| it.err().map(|it| it.message).unwrap_or_default()).collect()
+    verdicts
+        .into_iter()
+        .map(|it| it.map(|it| Refusal::from(it).message).unwrap_or_default())
+        .collect()
 }
 
 #[test]
@@ -93,5 +96,9 @@ fn it_needs_the_permissions_of_the_real_requests() {
 
 #[test]
 fn the_types_match_their_golden_bytes() {
-    Golden::new("dry-run").with::<DryRun>("DryRun").with::<TopicChange>("TopicChange").check();
+    Golden::new("dry-run")
+        .with::<Objection>("Objection")
+        .with::<DryRun>("DryRun")
+        .with::<TopicChange>("TopicChange")
+        .check();
 }

@@ -196,6 +196,7 @@ grown='{name: t.old, partitions: 3, configs: {retention.ms: -1}}, {name: t.new, 
 ends 1 'to 5 partitions, over its limit of 4' apply '{prefix: t., max_retention: 60d}' "$grown"
 ends 1 'over the limit of 40d' apply '{prefix: t., max_partitions: 5, max_retention: 40d}' "$grown"
 ends 1 '' kontiki topic describe t.new
+ends 1 'topics are pruned last' apply '{prefix: t., max_partitions: 4}' '{name: t.a, partitions: 2}, {name: t.b, partitions: 2}' --prune --dry-run
 # The controller decides the topics together, also those that do not fit into one batch.
 ends 1 't_a collides' apply '' '{name: t.a}, {name: t_a, partitions: 2000}' --dry-run
 ends 0 'max_partitions: 4 -> 5' apply '{prefix: t., max_partitions: 5, max_retention: 60d}' "$grown"
