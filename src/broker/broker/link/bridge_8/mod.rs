@@ -3,6 +3,8 @@
 //! A caller uses the older version if the newest is refused. That also covers a broker that has not applied the
 //! finalisation yet, and a source cluster that is at another level than its link's cluster.
 
+#[cfg(test)]
+mod bridge_8_test;
 pub mod layouts;
 
 use std::time::Duration;
