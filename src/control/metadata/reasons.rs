@@ -7,7 +7,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::NodeId;
 use crate::types::text::count;
 
 /// Why a replica is offline although its broker runs and has no failed log directory.

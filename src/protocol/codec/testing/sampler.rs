@@ -22,6 +22,7 @@ const ENUMERATED_ALONE: Names = &[
     "QuotaName",
     "QuotaKey",
     "ScramMechanism",
+    "NoteReason",
 ];
 
 pub struct Sample<T> {

@@ -18,6 +18,7 @@ fn the_calls_and_their_replies_match_their_golden_bytes() {
         .with_bytes_of::<InspectSourceV1>("InspectSource")
         .with::<layouts::Inspection>("Inspection")
         .with::<Inspection>("InspectionV3")
+        .with::<crate::metadata::reasons::NoteReason>("NoteReason")
         .with::<AwaitSync>("AwaitSync")
         .with_bytes_of::<AskSourceV1>("AskSource")
         .with::<Answer>("SourceAnswer")
