@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,8 @@ use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::positions::Positions;
 use crate::metadata::config::TopicConfig;
 use crate::protocol::envelope::{Message, Schema};
-use crate::types::tasks::timeout_at;
+use crate::protocol::native::OffsetQuery;
+use crate::types::tasks::{timeout, timeout_at};
 use crate::types::{NodeId, Offset, TimestampMs, TopicIdPartition, time};
 
 /// Shorter than the time that commands wait for a coordinator, so that one frozen leader hides no other.
@@ -160,6 +161,10 @@ pub struct Backlogs {
     answers: BTreeMap<Question, (Offset, Backlog)>,
     /// The leaders that did not answer, and are not asked again.
     silent: BTreeSet<NodeId>,
+    /// The high watermarks. They need no read, so a slow or unreadable disk leaves the lag known.
+    ends: BTreeMap<TopicIdPartition, Offset>,
+    /// As `silent`, for `ends`.
+    silent_on_ends: BTreeSet<NodeId>,
 }
 
 impl Backlogs {
@@ -172,7 +177,10 @@ impl Backlogs {
 
     /// The lag of a group in one topic. `None` unless it is known in every partition.
     pub fn lag(&self, positions: &Positions) -> Option<i64> {
-        positions.lag(|it| Some(self.at(positions, it)?.0))
+        positions.lag(|it| {
+            let id = TopicIdPartition { topic_id: positions.topic_id, partition: it.0 };
+            self.at(positions, it).map(|it| it.0).or_else(|| self.ends.get(&id).copied())
+        })
     }
 
     /// The backlog of a group in one topic. `None` unless it is known in every partition.
@@ -189,24 +197,48 @@ impl Broker {
         for it in all {
             for &(partition, offset) in &it.offsets {
                 let id = TopicIdPartition { topic_id: it.topic_id, partition };
-                let leader = image.partition(id).and_then(|it| it.leader.known());
-                if let Some(leader) = leader.filter(|it| !backlogs.silent.contains(it)) {
+                if let Some(leader) = image.partition(id).and_then(|it| it.leader.known()) {
                     by_leader.entry(leader).or_default().push((id, offset));
                 }
             }
         }
         backlogs.answers.clear();
-        let asked = Vec::from_iter(
-            by_leader
-                .into_iter()
-                .map(|(leader, questions)| self.ask_for_backlogs(leader, questions)),
-        );
-        for (answers, silent) in join_all(asked).await {
+        backlogs.ends.clear();
+        let (mut for_backlogs, mut for_ends) = (Vec::new(), Vec::new());
+        for (leader, questions) in by_leader {
+            if !backlogs.silent_on_ends.contains(&leader) {
+                for_ends.push(self.ask_for_ends(leader, questions.iter().map(|it| it.0).collect()));
+            }
+            if !backlogs.silent.contains(&leader) {
+                for_backlogs.push(self.ask_for_backlogs(leader, questions));
+            }
+        }
+        let (answered, ends) = join(join_all(for_backlogs), join_all(for_ends)).await;
+        for ends in ends {
+            match ends {
+                Ok(ends) => backlogs.ends.extend(ends),
+                Err(leader) => _ = backlogs.silent_on_ends.insert(leader),
+            }
+        }
+        for (answers, silent) in answered {
             backlogs.answers.extend(
                 answers.into_iter().filter_map(|(question, answer)| Some((question, answer?))),
             );
             backlogs.silent.extend(silent);
         }
+    }
+
+    /// Returns the high watermarks that `leader` tells, or its id if it is late.
+    async fn ask_for_ends(
+        &self,
+        leader: NodeId,
+        partitions: BTreeSet<TopicIdPartition>,
+    ) -> Result<Vec<(TopicIdPartition, Offset)>, NodeId> {
+        let questions = Vec::from_iter(partitions.iter().map(|id| (*id, OffsetQuery::Latest)));
+        let mut silent = BTreeSet::new();
+        let asked = self.offsets_at_leaders(&questions, &mut silent);
+        let ends = timeout(LEADER_TIMEOUT, asked).await.map_err(|_| leader)?;
+        Ok(partitions.into_iter().zip(ends).filter_map(|(id, end)| Some((id, end?))).collect())
     }
 
     /// Returns the answers of `leader`, and its id if it stopped answering.
@@ -332,7 +364,8 @@ mod tests {
             ((TopicIdPartition { topic_id, partition }, offset), (end, Backlog::NONE))
         };
         let answers = [answer(0, 90, 100), answer(1, 2, 50), answer(1, 70, 50)].into();
-        let backlogs = Backlogs { answers, ..Backlogs::default() };
+        let ends = [(TopicIdPartition { topic_id, partition: 3 }, 7)].into();
+        let backlogs = Backlogs { answers, ends, ..Backlogs::default() };
         let lag = |offsets: &[(i32, Offset)], unstarted| {
             let (group, topic, offsets) = ("g".into(), "t".into(), offsets.to_vec());
             backlogs.lag(&Positions { group, topic, topic_id, offsets, unstarted })
@@ -340,6 +373,7 @@ mod tests {
         assert_eq!(lag(&[(0, 90), (1, 2)], vec![]), Some(58));
         assert_eq!(lag(&[(0, 90), (1, 70)], vec![]), Some(10));
         assert_eq!(lag(&[(0, 90), (2, 0)], vec![]), None);
+        assert_eq!(lag(&[(0, 90), (3, 2)], vec![]), Some(15), "its backlog is unreadable");
         assert_eq!(lag(&[(0, 90)], vec![(1, Unstarted::AtReset)]), None);
     }
 
