@@ -198,33 +198,40 @@ async fn observe_through_brokers(
     }
     // The caller may reach only its bootstrap address.
     let (answers, nearest) = join(join_all(asked), observe_at(admin, None, &call)).await;
-    let mut answers = Vec::from_iter(answers.into_iter().flatten());
-    match nearest {
-        Ok(answer) => answers.push(answer),
-        Err(cause) if answers.is_empty() => {
-            let cause = format!("the conditions that only the nodes know are unknown: {cause}");
-            return vec![Observation::new(&kinds::NOT_CHECKED, cause)];
+    combine(answers.into_iter().chain([nearest]).collect())
+}
+
+/// One broker's answer to [`ObserveCluster`], and what its probes have found if it tells that apart.
+type Observed = (Result<Vec<Observation>>, Vec<Observation>);
+
+/// Takes the most complete answer, and adds what only the other brokers have seen.
+fn combine(all: Vec<Observed>) -> Vec<Observation> {
+    let (mut answers, mut others, mut unknown) = (Vec::new(), Vec::new(), None);
+    for (found, probed) in all {
+        match found {
+            Ok(found) => answers.push([probed, found].concat()),
+            Err(cause) => {
+                others.extend(probed);
+                let cause = format!("the conditions that only the nodes know are unknown: {cause}");
+                unknown = Some(Observation::new(&kinds::NOT_CHECKED, cause));
+            }
         }
-        Err(_) => {}
     }
     answers.sort_by_key(|all| all.iter().filter(|it| it.kind.is(&kinds::NOT_CHECKED)).count());
-    let mut best = answers.remove(0);
+    let mut answers = answers.into_iter();
+    let mut best = answers.next().unwrap_or_else(|| Vec::from_iter(unknown));
     // These depend on the broker that is asked: on its connections, and on its metadata, which may be old.
-    best.extend(answers.into_iter().flatten().filter(|Observation { kind, .. }| {
+    best.extend(answers.flatten().chain(others).filter(|Observation { kind, .. }| {
         is_of_a_probe(kind) || kind.is(&kinds::DISK_FULL) || kind.is(&kinds::BELOW_MIN_ISR)
     }));
     best
 }
 
-async fn observe_at(
-    admin: &Admin,
-    address: Option<&HostPort>,
-    call: &Sealed,
-) -> Result<Vec<Observation>> {
+async fn observe_at(admin: &Admin, address: Option<&HostPort>, call: &Sealed) -> Observed {
     let probe = Sealed::new(&ProbeBrokers);
     let observed = ask_broker::<Vec<Observation>>(admin, address, call);
     let (found, probed) = join(observed, ask_broker(admin, address, &probe)).await;
-    Ok([BrokerProbes::read(probed), found?].concat())
+    (found, BrokerProbes::read(probed))
 }
 
 /// Sends `call` to the broker at `address` or, if `None`, to any that this client reaches.
@@ -251,4 +258,19 @@ async fn ping(admin: &Admin, broker: &BrokerView) -> Option<Observation> {
     };
     let cause = format!("this client cannot use broker {id} at {address}: {cause}");
     Some(Observation::new(&kinds::PROBE_UNANSWERED, cause).on(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_probe_has_found_outlasts_the_loss_of_the_other_observations() {
+        let full = Observation::new(&kinds::DISK_FULL, "no room");
+        let late = || Err(refused(ErrorCode::RequestTimedOut, "late".to_owned()));
+        let found = combine(vec![(late(), vec![full.clone()])]);
+        assert!(found[0].kind.is(&kinds::NOT_CHECKED), "{found:?}");
+        assert_eq!(found[1..], *std::slice::from_ref(&full));
+        assert_eq!(combine(vec![(late(), vec![full.clone()]), (Ok(vec![]), vec![])]), [full]);
+    }
 }

@@ -45,7 +45,7 @@ const VOTERS_TIMEOUT: Duration = Duration::from_millis(2500);
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ObserveCluster {
     /// If set, the reply has only the problems of this topic, the node faults that the controller has diagnosed, full
-    /// log directories, failed probes, and the checks that could not be made.
+    /// log directories, and the checks that could not be made. Brokers are probed only with Describe on the cluster.
     pub topic: Option<String>,
 }
 
@@ -80,8 +80,8 @@ impl Service {
         voters_within: Option<Duration>,
     ) -> Vec<Observation> {
         let Some(monitor) = &self.policy.monitor else { return Vec::new() };
-        let mut all = monitor.gather(voters_within).await;
         let is_visible = |resource: Resource<'_>| self.allows(context, Describe, resource);
+        let mut all = monitor.gather(voters_within, is_visible(Resource::Cluster)).await;
         if topic.is_some() {
             all.retain(|it| it.topic() == topic || is_finding(&it.kind) || is_of_a_call(&it.kind));
             if !is_visible(Resource::Cluster) {

@@ -153,8 +153,10 @@ impl Monitor {
     pub(super) async fn gather(
         self: &Arc<Self>,
         voters_within: Option<Duration>,
+        may_probe: bool,
     ) -> Vec<Observation> {
         let began = time::now();
+        let probes = async { if may_probe { self.probe_peers().await } else { Vec::new() } };
         let voters = async {
             let Some(within) = voters_within else { return self.observe_voters().await };
             timeout(within, self.observe_voters()).await.unwrap_or_else(|_| {
@@ -163,7 +165,7 @@ impl Monitor {
             })
         };
         let (mut found, probed, findings, voters) =
-            join4(self.ask_nodes(), self.probe_peers(), self.findings(), voters).await;
+            join4(self.ask_nodes(), probes, self.findings(), voters).await;
         found.extend(probed.into_iter().chain(voters));
         match findings {
             Ok(mut findings) => {
