@@ -51,11 +51,17 @@ pub(super) async fn review(
             ),
         }
     }
+    let mut warnings = Vec::new();
     let (found, parts) = match decide(admin, &eased, &changes).await {
         // Format level 8 has no such dry run. The real run then checks the sums and the eased limits.
         Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             changes.retain(|(_, name, _)| eased.iter().any(|it| it.0.covers(name)));
             tightened.clear();
+            warnings.extend(changes.iter().filter(|it| refusals.contains_key(&it.0)).map(|it| {
+                plan.changes[it.0].problem(
+                    "it breaks a present limit; until the upgrade is finalised, only the real run checks the eased one",
+                )
+            }));
             (Refusals::new(), 1)
         }
         decided => decided?,
@@ -64,7 +70,7 @@ pub(super) async fn review(
         refusals.remove(index);
     }
     refusals.extend(found);
-    let mut warnings = Vec::from_iter((parts > 1).then(|| {
+    warnings.extend((parts > 1).then(|| {
         format!(
             "the topics were validated in {parts} parts; only the real run adds up their partitions"
         )
