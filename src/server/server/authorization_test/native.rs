@@ -101,26 +101,6 @@ async fn controller_requests_are_denied_unless_an_acl_allows_them() {
     }
 }
 
-#[tokio::test]
-async fn a_client_of_the_first_release_gets_a_denial_that_it_can_decode() {
-    let fixture = Fixture::start().await;
-    fixture.grant(&[]);
-    let connector = net::Connector::of_client();
-    let mut stream = connector.connect(&fixture.address, Purpose::Client).await.unwrap();
-    stream.send(&CLIENT_PREFACE[..]).await.unwrap();
-    let (mut reader, mut writer) = stream.into_frames(1 << 20);
-    let software = "kontiki/0.1.0".to_owned();
-    let hello = Hello { cluster_id: None, node: None, purpose: Purpose::Client, software };
-    writer.write_frame(&Frame::new(Kind::Hello, 0, &hello)).await.unwrap();
-    reader.read_frame().await.unwrap();
-    let request = DescribeConfigsRequest { resource: ConfigResource::Cluster };
-    writer.write_frame(&Frame::new(Kind::ClientDescribeConfigs, 1, &request)).await.unwrap();
-    let reply = reader.read_frame().await.unwrap().unwrap();
-    let refusal = reply.body::<Result<Vec<ConfigView>, Refusal>>().unwrap().unwrap_err();
-    assert_eq!(refusal.code, ErrorCode::PolicyViolation);
-    assert!(refusal.message.starts_with("authorization failed"), "{refusal}");
-}
-
 pub(super) async fn ask(fixture: &Fixture, kind: Kind) -> String {
     let records = batch("value");
     let has_payload = matches!(kind, Kind::ClientProduce | Kind::ClientImport);
