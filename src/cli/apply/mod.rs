@@ -141,6 +141,7 @@ impl Target {
         let mut plan = self.draft(manifest, options).await?;
         loop {
             let mut refusals = steps::run(self, &plan.changes, true).await?;
+            Box::pin(dry_run::review(self, &mut plan, &mut refusals)).await?;
             // A change is also refused if another run has made it meanwhile.
             if !refusals.is_empty()
                 && let Some(rest) = self.rest_of(&plan, manifest, options).await
@@ -148,7 +149,6 @@ impl Target {
                 plan = rest;
                 continue;
             }
-            Box::pin(dry_run::review(self, &mut plan, &mut refusals)).await?;
             plan.problems.extend(plan.describe(refusals));
             return Ok(plan);
         }
