@@ -75,7 +75,16 @@ impl Names {
                 "the token's claim {claim} is not a string or a list of strings; see {GROUPS_CLAIM}"
             )
         };
-        let mut value = claims.get(&path[0]);
+        let mut value = match &path[..] {
+            [name] if !claim.starts_with('/') => find(claims, name).map_err(|()| malformed())?,
+            _ => claims.get(&path[0]),
+        };
+        if let Some(other) =
+            claims.keys().find(|it| **it != path[0] && it.eq_ignore_ascii_case(&path[0]))
+            && value.is_none()
+        {
+            return Err(format!("the token has the claim {other}, and {GROUPS_CLAIM} is {claim}"));
+        }
         for name in &path[1..] {
             value = match value {
                 None | Some(Value::Null) => None,
@@ -102,11 +111,30 @@ impl Names {
     }
 }
 
-/// Splits a JSON Pointer (RFC 6901). Any other text is the name of one claim.
+/// The member `name` or else, if `.` or `/` divide it, the nested member that it leads to. Fails if a part of it names
+/// something other than an object.
+fn find<'a>(members: &'a Claims, name: &str) -> Result<Option<&'a Value>, ()> {
+    if let Some(value) = members.get(name) {
+        return Ok(Some(value));
+    }
+    for (at, _) in name.match_indices(['.', '/']) {
+        if let Some(outer) = members.get(&name[..at]).filter(|it| !it.is_null())
+            && let Some(value) = find(outer.as_object().ok_or(())?, &name[at + 1..])?
+        {
+            return Ok(Some(value));
+        }
+    }
+    Ok(None)
+}
+
+/// Splits a JSON Pointer (RFC 6901). Any other text is left whole, for [`find`].
 fn path_of(claim: &str) -> Result<Vec<String>, &'static str> {
     let Some(pointer) = claim.strip_prefix('/') else {
         // Such a name would match no claim, and so drop every group.
-        return match claim.starts_with(['"', '\'']) || claim.starts_with("$.") {
+        return match claim.starts_with(['"', '\'', '.'])
+            || claim.starts_with("$.")
+            || claim.ends_with(']')
+        {
             true => {
                 Err("expected a name or a JSON Pointer such as /realm_access/roles, without quotes")
             }
@@ -141,6 +169,11 @@ mod tests {
             ("https://a.test/groups", json!({"https://a.test/groups": ["a"]}), "a"),
             ("/realm_access/roles", json!({"realm_access": {"roles": ["a"]}}), "a"),
             ("/realm_access/roles", json!({}), ""),
+            ("realm_access.roles", json!({"realm_access": {"roles": ["a"]}}), "a"),
+            ("realm_access/roles", json!({"realm_access": {"roles": ["a"]}}), "a"),
+            ("realm_access.roles", json!({"realm_access": {}}), ""),
+            ("access.my.app.roles", json!({"access": {"my": {}, "my.app": {"roles": "a"}}}), "a"),
+            ("a.b", json!({"a.b": "whole", "a": {"b": "nested"}}), "whole"),
             ("/a~1b/1/~0", json!({"a/b": [0, {"~": "a"}]}), "a"),
             ("roles", overage, "r"),
             ("", json!({"groups": 7, "hasgroups": true}), ""),
@@ -159,6 +192,8 @@ mod tests {
             ("groups", json!({"groups": {"a": true}}), "not a string"),
             ("/a/b", json!({"a": "{\"b\": []}"}), "not a string"),
             ("/a/b", json!({"a": [{"b": "g"}]}), "not a string"),
+            ("a.b", json!({"a": [{"b": "g"}]}), "not a string"),
+            ("Groups", json!({"groups": ["a"]}), "has the claim groups"),
             ("groups", json!({"_claim_names": {"groups": "src1"}}), "left the groups out"),
             ("/groups", json!({"hasgroups": true}), "left the groups out"),
             ("groups", many(GROUPS_MAX + 1), "more than 1000"),
@@ -173,6 +208,8 @@ mod tests {
         for (key, value) in [
             (GROUPS_CLAIM, "/a~b"),
             (GROUPS_CLAIM, "$.groups"),
+            (GROUPS_CLAIM, ".groups"),
+            (GROUPS_CLAIM, "realm_access[roles]"),
             (GROUPS_CLAIM, "\"groups\""),
             (PRINCIPAL_PREFIX, "User:oidc:"),
             (PRINCIPAL_PREFIX, "a b"),
