@@ -46,6 +46,7 @@ const settings = (url) => [
   `admin.oidc.client.secret=${SECRET}`,
   `admin.oidc.redirect.urls=${url}`,
   "sasl.oauthbearer.groups.claim.name=groups",
+  "sasl.oauthbearer.principal.prefix=",
 ];
 const LISTENER = [
   "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER",

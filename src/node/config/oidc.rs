@@ -54,6 +54,15 @@ pub(super) fn is_for_console(set: &Explicit, key: &str) -> bool {
     SHARED.contains(&name) && set.get(OIDC_ISSUER).is_some_and(|it| !it.is_empty())
 }
 
+/// Gives console logins a prefix unless one is `set`, if only an empty one. Without it, the provider's `billing` would be
+/// the user `billing` of every other mechanism.
+pub(super) fn with_console_prefix(mut all: Explicit, set: &Explicit) -> Explicit {
+    if !set.contains_key(PRINCIPAL_PREFIX) {
+        all.insert(PRINCIPAL_PREFIX.to_owned(), "oidc:".to_owned());
+    }
+    all
+}
+
 pub(super) fn notes(set: &Explicit, sasl: &NodeSasl, topology: &Topology) -> Vec<String> {
     let text = |key: &str| set.get(key).map_or("", |it| it.trim());
     let with_tokens = sasl.all().filter(|it| it.mechanisms().contains(&Mechanism::OAuthBearer));
@@ -93,9 +102,13 @@ pub(super) fn notes(set: &Explicit, sasl: &NodeSasl, topology: &Topology) -> Vec
         ));
     }
     let is_shared = |it: &Arc<Authenticator>| it.mechanisms() != [Mechanism::OAuthBearer];
-    if sasl.provider.is_some() && text(PRINCIPAL_PREFIX).is_empty() && sasl.all().any(is_shared) {
+    if sasl.provider.is_some()
+        && set.contains_key(PRINCIPAL_PREFIX)
+        && text(PRINCIPAL_PREFIX).is_empty()
+        && sasl.all().any(is_shared)
+    {
         notes.push(format!(
-            "{PRINCIPAL_PREFIX} is not set, so a user of {OIDC_ISSUER} gets the rights of a SASL user with the same name"
+            "{PRINCIPAL_PREFIX} is empty, so a user of {OIDC_ISSUER} gets the rights of a SASL user with the same name"
         ));
     }
     let mut logins = [&sasl.to_controllers, &sasl.to_brokers].into_iter().flatten();
@@ -141,6 +154,7 @@ mod tests {
 
     #[test]
     fn doubtful_settings_get_one_warning() {
+        let passwords = "listener.name.admin.sasl.enabled.mechanisms=SCRAM-SHA-256";
         let shared_audience = "sasl.oauthbearer.expected.audience=console";
         for (settings, expected) in [
             (&[ACLS, CONSOLE, TOKENS, GROUPS, PREFIX][..], None),
@@ -159,8 +173,9 @@ mod tests {
                 &[ACLS, CONSOLE, TOKENS, shared_audience, "sasl.oauthbearer.expected.type=at+jwt"],
                 None,
             ),
+            (&[ACLS, CONSOLE, passwords], None),
             (
-                &[ACLS, CONSOLE, "listener.name.admin.sasl.enabled.mechanisms=SCRAM-SHA-256"],
+                &[ACLS, CONSOLE, passwords, "sasl.oauthbearer.principal.prefix="],
                 Some("the same name"),
             ),
             (&[CONSOLE], Some("may do everything")),
@@ -175,6 +190,15 @@ mod tests {
             assert_eq!(notes.len(), usize::from(expected.is_some()), "{settings:?}: {notes:?}");
             assert!(notes.concat().contains(expected.unwrap_or_default()), "{notes:?}");
         }
+    }
+
+    #[test]
+    fn console_logins_have_a_prefix_unless_an_empty_one_is_set() {
+        let terms = |settings: &[&str]| {
+            load(settings).unwrap().listeners.sasl.provider.unwrap().terms().to_owned()
+        };
+        assert_eq!(terms(&[CONSOLE]), terms(&[CONSOLE, PREFIX]));
+        assert!(!terms(&[CONSOLE, "sasl.oauthbearer.principal.prefix="]).contains("oidc:"));
     }
 
     #[test]

@@ -132,7 +132,8 @@ impl Texts {
             let loaded = Authenticator::load(&set, ADMIN, &sasl.shared);
             sasl.admin = loaded.map_err(|it| problems.push(format!("{it} (admin listener)"))).ok();
         }
-        sasl.provider = Provider::load(&self.all()).map_err(|it| problems.push(it)).ok().flatten();
+        let texts = super::oidc::with_console_prefix(self.all(), &set);
+        sasl.provider = Provider::load(&texts).map_err(|it| problems.push(it)).ok().flatten();
         if problems.is_empty() {
             problems.extend(
                 sasl.load_logins(&self.with_saved_renewal(metadata_dir, topology.roles), topology)

@@ -30,7 +30,6 @@ impl Site {
             ("admin.oidc.client.secret", CLIENT_SECRET),
             ("admin.oidc.redirect.urls", REDIRECT_URL),
             ("sasl.oauthbearer.groups.claim.name", "groups"),
-            ("sasl.oauthbearer.principal.prefix", "oidc:"),
         ];
         let mut cluster = Cluster::prepare(&[&usual[..], more].concat(), |_| Vec::new()).await;
         let ids = if is_alone { vec![1] } else { cluster.ids() };

@@ -91,9 +91,9 @@ keys! {
     "admin.oidc.proxy.username" = "", "User name at that proxy.";
     "admin.oidc.proxy.password" = "", "Password at that proxy.";
     GROUPS_CLAIM "sasl.oauthbearer.groups.claim.name" = "",
-        "Claim of a token that lists the user's groups: a name, or a JSON Pointer such as /realm_access/roles. For all listeners and the console. Default: no groups.";
+        "Claim of a token that lists the user's groups: a name, a path such as realm_access.roles, or a JSON Pointer. For all listeners and the console. Default: no groups.";
     PRINCIPAL_PREFIX "sasl.oauthbearer.principal.prefix" = "",
-        "Put before the user name of every token, to keep it apart from other users. For all listeners and the console.";
+        "Put before the user name of every token, to keep it apart from other users. For all listeners and the console. Default: oidc: for the console, and none for listeners.";
     EXPECTED_TYPE "sasl.oauthbearer.expected.type" = "",
         "The typ header that an access token must have, such as at+jwt. Default: any.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",
