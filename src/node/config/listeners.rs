@@ -179,9 +179,22 @@ impl<'a> Reader<'a> {
         };
         self.check_ports(&topology);
         self.check_controller_addresses(node_id, &topology);
+        self.check_zookeeper(node_id, &topology);
         topology.unauthenticated = self.check_security(&topology);
         topology.notes = self.topology_notes(node_id, &topology);
         topology
+    }
+
+    /// Refuses the first start of a broker that expects to find the others in ZooKeeper.
+    fn check_zookeeper(&mut self, node_id: NodeId, topology: &Topology) {
+        let has_quorum = self.given(VOTERS).or(self.given(BOOTSTRAP_SERVERS)).is_some();
+        if self.given(ZOOKEEPER).is_some() && !has_quorum && !self.has_cluster(node_id) {
+            let own = &topology.peer().addresses.advertised;
+            self.problems.push(format!(
+                "ZooKeeper is not used, so each broker with this {ZOOKEEPER} would form a cluster of its own. Set \
+                 {VOTERS}=ID@HOST:PORT,... on every broker, or {VOTERS}={node_id}@{own} if this is the only one"
+            ));
+        }
     }
 
     pub(super) fn peer_source(&mut self) -> Option<IpAddr> {

@@ -155,7 +155,7 @@ impl Review {
         self.check_emptied_directories(&mut set);
         self.apply_aliases(&mut set);
         self.mark_replaced_addresses(&set);
-        // Without voters, the listener settings give a stronger warning.
+        // Without voters, the listener settings refuse a first start.
         if set.contains_key("zookeeper.connect") && set.contains_key(VOTERS) {
             self.warnings.push(format!("ZooKeeper is not used; nodes find each other by {VOTERS}"));
         }

@@ -71,12 +71,15 @@ async fn a_dropped_log_directory_is_warned_about() {
 }
 
 #[tokio::test]
-async fn a_member_without_a_list_of_voters_is_not_called_a_new_cluster() {
+async fn a_file_for_zookeeper_forms_no_cluster_without_voters_but_starts_an_existing_one() {
+    let old = "log.dirs=../a zookeeper.connect=unused super.users= sasl.enabled.mechanisms=";
     let mut machine = Machine::new();
-    machine
-        .start("log.dirs=../a zookeeper.connect=unused super.users= sasl.enabled.mechanisms=")
-        .await;
-    assert!(machine.log().contains("separate single-node cluster"));
+    let alone = format!("controller.quorum.voters=1@{}", machine.address(9093));
+    machine.refuses(old, &format!("{alone} if this is the only one")).await;
+    assert!(!machine.path("a").exists());
+    machine.start(&format!("{old} {alone}")).await;
+    machine.stop(Signal::TERM);
+    machine.start(old).await;
     assert!(machine.ok(CHECK, "").contains("keeps the voters in its stored metadata"));
 }
 

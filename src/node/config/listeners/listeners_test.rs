@@ -167,7 +167,6 @@ fn keys_that_an_image_copies_from_its_own_variables_are_accepted() {
 fn likely_mistakes_are_warned_about() {
     assert_eq!(load(&format!("{COMBINED};logs.dir=log4j")).notes, [""; 0]);
     for (settings, expected) in [
-        ("zookeeper.connect=a:2181", "separate single-node cluster"),
         ("controller.quorum.voters=2@a:1", "127.0.0.1:9092 to clients"),
         ("controller.quorum.voters=2@a:1", "127.0.0.1:9192 to other nodes"),
         ("cluster.id=MkU3OEVBNTcwNTJENDM2Qk", "clients see MkU3OEVBNTcwNTJENDM2Qg"),

@@ -24,12 +24,6 @@ impl Reader<'_> {
                 "{zookeeper}neither {VOTERS} nor {BOOTSTRAP_SERVERS} is set: this node keeps the voters in its \
                  stored metadata (`kontiki quorum status`); on an empty disk it may form a separate cluster"
             ));
-        } else if !has_quorum && self.given(ZOOKEEPER).is_some() {
-            notes.push(format!(
-                "ZooKeeper is not used and {VOTERS} is not set: this node is a separate single-node cluster, \
-                 and will not find other brokers with the same {ZOOKEEPER}. For one cluster, set \
-                 {VOTERS}=ID@HOST:PORT,... on every broker before its first start"
-            ));
         } else if !has_quorum && self.given(ROLES).is_some() {
             notes.push(format!(
                 "neither {VOTERS} nor {BOOTSTRAP_SERVERS} is set: this node is the only voter of its own cluster"
