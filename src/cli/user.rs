@@ -161,7 +161,6 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
         }
         UserCommand::Logout { name, dry_run } => {
             let logins = service.end_logins(context, &name, dry_run).await?;
-            warn(&logins.warnings);
             let (name, verb) = (escape(&name), if dry_run { "would end" } else { "ended" });
             output.print(&logins, || match logins.ended {
                 0 => format!(

@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result, refused};
-use crate::metadata::security::{AclBinding, AclFilter};
+use crate::metadata::security::{AclBinding, AclFilter, AclPermission};
 use crate::protocol::ErrorCode;
 use crate::security::acl::AclSettings;
-use crate::service::review::Review;
+use crate::service::review::{Concern, Review};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::nodes;
 
@@ -23,6 +23,15 @@ pub struct AclChange {
     pub changed: bool,
     #[serde(skip)]
     pub review: Review,
+}
+
+/// Whether it takes access away if `acls` begin to apply, by a change that has this `review`.
+pub(super) fn restricts<'a>(
+    acls: impl IntoIterator<Item = &'a AclBinding>,
+    review: &Review,
+) -> bool {
+    acls.into_iter().any(|it| it.permission == AclPermission::Deny)
+        || review.first(&[Concern::Restriction]).is_some()
 }
 
 impl ClusterService {
@@ -55,17 +64,18 @@ impl ClusterService {
         let acls: Vec<_> = wanted.difference(&existing).cloned().collect();
         let findings =
             Box::pin(self.review_acls(context, &existing, &wanted, &BTreeSet::new())).await;
+        let review = Review::from_iter(findings.into_values());
         if !dry_run {
+            let revokes = restricts(&wanted, &review);
             // All are sent, because the listing may have been stale.
             let results = admin.create_acls(wanted.into_iter().collect()).await;
             let results = self.name_open_brokers(context, results).await?;
             results.into_iter().collect::<Result<(), _>>()?;
+            if revokes {
+                self.confirm_revocation(context).await?;
+            }
         }
-        Ok(AclChange {
-            changed: !dry_run && !acls.is_empty(),
-            acls,
-            review: findings.into_values().collect(),
-        })
+        Ok(AclChange { changed: !dry_run && !acls.is_empty(), acls, review })
     }
 
     /// Plans the removal of the ACLs that match `filters`, with warnings about its effects. Changes nothing.
@@ -102,6 +112,7 @@ impl ClusterService {
                 result?;
             }
         }
+        self.confirm_revocation(context).await?;
         Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
     }
 

@@ -2,46 +2,101 @@
 //!
 //! The node that takes a change waits for the others only briefly, and not at all for a demoted one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::ClusterService;
+use super::source::Source;
+use super::{ClusterService, Error, Result, refused};
+use crate::client::Admin;
 use crate::controller::ControllerRequest;
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::RequestContext;
 use crate::service::revocation::HasApplied;
 use crate::types::text::nodes;
+use crate::types::{HostPort, MetadataIndex, NodeId, time};
 
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// How long brokers are asked again. It suffices for one that has just died to be fenced.
+const PATIENCE: Duration = Duration::from_secs(3);
+const ANSWER_MAX: Duration = Duration::from_secs(8);
+const RETRY: Duration = Duration::from_millis(100);
 
 impl ClusterService {
-    /// A warning if a live broker does not confirm that it has applied all changes so far. `None` also if the caller can no
-    /// longer ask, as after it has deleted itself.
-    pub async fn unconfirmed(&self, context: &RequestContext) -> Option<String> {
-        let current = async {
-            let reply =
-                self.source.submit(context, ControllerRequest::read_barrier()).await.ok()?;
-            let index = reply.index()?;
-            let admin = self.source.admin().await.ok()?;
-            Some((admin, admin.refresh().await.ok()?, Sealed::new(&HasApplied { index })))
-        };
-        let (admin, view, call) = timeout(TIMEOUT, Box::pin(current)).await.ok()??;
-        let live = Vec::from_iter(view.brokers.values().filter(|it| !it.fenced));
-        let ask = |address| timeout(TIMEOUT, Box::pin(admin.call_enveloped_at(address, &call)));
-        let answers = join_all(live.iter().map(|it| ask(&it.endpoints.client))).await;
-        let is_behind = |answer| !matches!(answer, Ok(Ok(Ok(true))));
-        let behind = live
-            .iter()
-            .zip(answers)
-            .filter_map(|(it, answer)| is_behind(answer).then_some(it.node_id));
-        let behind = Vec::from_iter(behind);
-        (!behind.is_empty()).then(|| {
-            format!(
-                "these brokers have not confirmed the change, and may allow the old access until they have it: {}; see `kontiki cluster status`",
+    /// Fails unless every live broker confirms that it has applied all changes so far. Every operation that takes access
+    /// away ends with it, also if it finds nothing left to change, so that repeating the operation repeats the check.
+    pub async fn confirm_revocation(&self, context: &RequestContext) -> Result<()> {
+        let cause = match Box::pin(self.unconfirming_brokers(context)).await {
+            Ok(behind) if behind.is_empty() => return Ok(()),
+            Ok(behind) => format!(
+                "these brokers have not confirmed it, and may allow the old access until they have it: {}",
                 nodes(&behind)
-            )
-        })
+            ),
+            Err(error) => format!("the brokers could not be asked whether they have it: {error}"),
+        };
+        let message = format!(
+            "the change is stored, but {cause}; see `kontiki cluster status`, and repeat the command to check again"
+        );
+        Err(refused(ErrorCode::RequestTimedOut, message))
+    }
+
+    /// Passes on the `outcome` of a revocation once it is confirmed. What was not found may be gone by an earlier attempt.
+    pub(super) async fn confirmed<T>(
+        &self,
+        context: &RequestContext,
+        outcome: Result<T>,
+    ) -> Result<T> {
+        if outcome.as_ref().err().is_none_or(|it| it.code() == Some(ErrorCode::ResourceNotFound)) {
+            self.confirm_revocation(context).await?;
+        }
+        outcome
+    }
+
+    async fn unconfirming_brokers(&self, context: &RequestContext) -> Result<Vec<NodeId>> {
+        let admin = self.source.admin().await?;
+        let index = match self.source.submit(context, ControllerRequest::read_barrier()).await {
+            Ok(reply) => reply.index(),
+            Err(error) if self.has_lost_login(&error) => None,
+            Err(error) => return Err(error),
+        };
+        // Without an index, only the refusal of the caller's login confirms.
+        let call = Sealed::new(&HasApplied { index: index.unwrap_or(MetadataIndex::MAX) });
+        let mut behind = self.live_brokers(admin).await?;
+        let deadline = time::now() + PATIENCE;
+        loop {
+            let ask =
+                |address| timeout(ANSWER_MAX, Box::pin(admin.call_enveloped_at(address, &call)));
+            let mut answers = join_all(behind.values().map(ask)).await.into_iter();
+            behind.retain(|_, _| match answers.next() {
+                Some(Ok(Ok(Ok(true)))) => false,
+                Some(Ok(Err(error))) => !self.has_lost_login(&error),
+                _ => true,
+            });
+            if !behind.is_empty() {
+                sleep(RETRY).await;
+                let live = self.live_brokers(admin).await?;
+                behind.retain(|id, _| live.contains_key(id));
+            }
+            if behind.is_empty() || time::now() >= deadline {
+                return Ok(behind.into_keys().collect());
+            }
+        }
+    }
+
+    async fn live_brokers(&self, admin: &Admin) -> Result<BTreeMap<NodeId, HostPort>> {
+        let view = match admin.refresh().await {
+            Err(error) if self.has_lost_login(&error) => admin.known_view(),
+            view => view?,
+        };
+        let live = view.brokers.values().filter(|it| !it.fenced);
+        Ok(live.map(|it| (it.node_id, it.endpoints.client.clone())).collect())
+    }
+
+    /// Whether a broker refuses the login with which the change was made, because the change has replaced or deleted it.
+    fn has_lost_login(&self, error: &Error) -> bool {
+        matches!(self.source, Source::Remote(_))
+            && error.code() == Some(ErrorCode::SaslAuthenticationFailed)
     }
 }

@@ -12,12 +12,10 @@ pub struct EndedLogins {
     pub user: String,
     /// How many console logins were ended, or would be in a dry run.
     pub ended: u64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
 }
 
 impl ClusterService {
-    /// Ends all console logins of `user`. Warns of a live broker that may still accept them. Needs Alter on the cluster.
+    /// Ends all console logins of `user`. Fails if a live broker may still accept them. Needs Alter on the cluster.
     pub async fn end_logins(
         &self,
         context: &RequestContext,
@@ -25,10 +23,10 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<EndedLogins> {
         let request = EndLogins { user: user.to_owned(), dry_run };
-        let (ended, mut warnings) = (self.source.request(context, &request).await?, Vec::new());
-        if ended > 0 && !dry_run {
-            warnings.extend(self.unconfirmed(context).await);
+        let ended = self.source.request(context, &request).await?;
+        if !dry_run {
+            self.confirm_revocation(context).await?;
         }
-        Ok(EndedLogins { user: request.user, ended, warnings })
+        Ok(EndedLogins { user: request.user, ended })
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::acls::restricts;
 use super::{ClusterService, Result};
 use crate::client::Admin;
 use crate::controller::roles::{ChangeRole, RoleChange, RoleChanged, unknown_role};
@@ -135,6 +136,10 @@ impl RoleUpdate {
     }
 }
 
+fn removes(change: &RoleChange) -> bool {
+    matches!(change, RoleChange::RemoveMembers(_) | RoleChange::Delete)
+}
+
 /// The roles of the cluster of `admin`.
 pub async fn roles(admin: &Admin) -> Result<Roles> {
     Box::pin(admin.call_enveloped::<Vec<_>>(&ListRoles)).await.map(Roles::from_iter)
@@ -176,7 +181,12 @@ impl ClusterService {
         request: &ChangeRole,
     ) -> Result<RoleUpdate> {
         let dry_run = ChangeRole { dry_run: true, ..request.clone() };
-        let effect = self.submit_role(context, &dry_run).await?;
+        let effect = match self.submit_role(context, &dry_run).await {
+            Err(error) if removes(&request.change) && !request.dry_run => {
+                return self.confirmed(context, Err(error)).await;
+            }
+            effect => effect?,
+        };
         let review = Box::pin(self.review_role(context, request, &effect)).await?;
         let (name, warnings) = (request.name.clone(), review.texts());
         Ok(RoleUpdate { name, changed: false, effect, warnings, review })
@@ -187,7 +197,7 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         request: &ChangeRole,
-        mut plan: RoleUpdate,
+        plan: RoleUpdate,
     ) -> Result<RoleUpdate> {
         if request.dry_run {
             return Ok(plan);
@@ -195,8 +205,17 @@ impl ClusterService {
         let effect = self.submit_role(context, request).await?;
         let is_idle =
             matches!(request.change, RoleChange::AddMembers(_)) && effect.added_members.is_empty();
-        if !effect.removed_members.is_empty() {
-            plan.warnings.extend(self.unconfirmed(context).await);
+        let own =
+            AclFilter { principal: Some(format!("{ROLE}{}", request.name)), ..AclFilter::ANY };
+        // A new member can lose access by a Deny of the role, and the caller its right to list the ACLs.
+        if removes(&request.change)
+            || self
+                .list_acls(context, &[own])
+                .await
+                .ok()
+                .is_none_or(|acls| restricts(&acls, &plan.review))
+        {
+            self.confirm_revocation(context).await?;
         }
         Ok(RoleUpdate { changed: !is_idle, effect, ..plan })
     }

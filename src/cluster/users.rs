@@ -34,8 +34,8 @@ impl ClusterService {
         name: &str,
         new: &NewPassword,
     ) -> Result<UserView> {
-        let user = self.user(context, name).await?;
-        self.change_user(context, user, UserEdit::SetPassword(new)).await
+        let user = self.edit_user(context, name, UserEdit::SetPassword(new)).await?;
+        self.confirm_revocation(context).await.map(|()| user)
     }
 
     /// Deletes a user's credential for `mechanism`, or all its credentials if that is `None`. Brokers close
@@ -46,10 +46,19 @@ impl ClusterService {
         name: &str,
         mechanism: Option<ScramMechanism>,
     ) -> Result<UserView> {
+        let deleted = self.edit_user(context, name, UserEdit::Delete(mechanism)).await;
+        self.confirmed(context, deleted).await
+    }
+
+    /// Changes an existing user. The caller must end with [`ClusterService::confirm_revocation`].
+    pub async fn edit_user(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        edit: UserEdit<'_>,
+    ) -> Result<UserView> {
         let user = self.user(context, name).await?;
-        let mut view = self.change_user(context, user, UserEdit::Delete(mechanism)).await?;
-        view.warnings.extend(self.unconfirmed(context).await);
-        Ok(view)
+        self.change_user(context, user, edit).await
     }
 
     /// The dry run of [`ClusterService::delete_user`].

@@ -81,6 +81,7 @@ impl PeerService for Parts {
                 | Kind::Form
                 | Kind::Join
                 | Kind::Controller
+                | Kind::Authorized
                 | Kind::Work
                 | Kind::Inquiry => self.quorum.on_frame(from, frame).await,
                 _ => match self.broker.get() {

@@ -10,13 +10,19 @@ use serde::de::DeserializeOwned;
 
 use super::raft::{Entry, Proposal};
 use super::report::{Answered, Inquiry, describe_call};
-use super::{Inner, Transport};
+use super::{Error, Inner, Transport};
 use crate::codec::{self, Envelope};
+use crate::controller::{ControllerCall, ControllerRequest, Refusal};
 use crate::metadata::format::level_8;
 use crate::net::{self, Reply};
-use crate::protocol::envelope::Sealed;
+use crate::protocol::RefusalReason;
+use crate::protocol::envelope::{Form, Sealed};
 use crate::protocol::native::{Frame, Kind, NodeHello, WireError};
 use crate::types::HostPort;
+use crate::types::tasks::timeout;
+
+/// How long a call waits for this node to apply what the controller has.
+const APPLY_MAX: Duration = Duration::from_secs(2);
 
 pub(super) const INQUIRY: Envelope =
     Envelope { what: "quorum inquiry", magic: *b"KTqi", version: 1, size_max: 1 << 10 };
@@ -55,6 +61,26 @@ pub(super) async fn inquire(
 }
 
 impl Inner {
+    /// Checks here, on current metadata, what the controller checks from level 9 on: level 8 has no place for the
+    /// authorization of a call. A revocation that is committed while the call is under way is missed.
+    pub(super) async fn require_access_at_level_8(
+        &self,
+        call: &ControllerCall,
+        within: Duration,
+    ) -> Result<Result<(), Refusal>, Error> {
+        if call.authorization.is_none() || self.identity.form() == Form::Current {
+            return Ok(Ok(()));
+        }
+        let barrier = ControllerCall::new("", ControllerRequest::read_barrier());
+        let index = self.submit(barrier, within).await?.ok().and_then(|reply| reply.index());
+        let (index, mut images) = (index.ok_or(Error::NoController(within))?, self.images.clone());
+        let current = async { images.wait_for(|it| it.index >= index).await.map(|it| it.clone()) };
+        Ok(match timeout(within.min(APPLY_MAX), current).await {
+            Ok(Ok(image)) => call.require_access(&image),
+            _ => Err(RefusalReason::OutdatedAccess.into()),
+        })
+    }
+
     pub(super) async fn on_carrier(
         &self,
         from: Option<NodeHello>,

@@ -466,9 +466,10 @@ impl ControllerLoop {
             }
             ControllerRequest::AddVoter { .. }
             | ControllerRequest::RemoveVoter { .. }
-            | ControllerRequest::TransferController { .. } => {
-                self.change_quorum(&call.request, answering);
-            }
+            | ControllerRequest::TransferController { .. } => match call.require_access(&image) {
+                Ok(()) => self.change_quorum(&call.request, answering),
+                Err(refusal) => self.refused.push((answering, refusal)),
+            },
             _ => self.enqueue(DecisionRequest::Call(call), Some(answering)),
         }
     }

@@ -317,8 +317,12 @@ impl Quorum {
                     Ok(Reply::new(&inner.on_join(from.as_ref(), request).await?))
                 }
                 Kind::Controller if !frame.payload.is_empty() => inner.on_carrier(from, &frame).await,
-                Kind::Controller => {
-                    let (call, form) = read_call(frame.body().map_err(malformed)?);
+                Kind::Controller | Kind::Authorized => {
+                    let (mut call, form) = read_call(frame.body().map_err(malformed)?);
+                    if frame.kind == Kind::Authorized {
+                        let read = codec::decode("authorization", &frame.payload, frame.payload.len() as u64);
+                        call.authorization = Some(read.map_err(malformed)?);
+                    }
                     let mut reply = write_reply(inner.on_call(call).await?, form);
                     let payload = reasons::detach(&mut reply, inner.images.borrow().form()).into();
                     Ok(Reply { payload, ..Reply::new(&reply) })

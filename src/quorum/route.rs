@@ -12,11 +12,13 @@ use tokio::sync::oneshot;
 use super::controller_loop::{Answer, Event, Unanswered};
 use super::raft::Member;
 use super::{Error, Inner};
+use crate::codec;
 use crate::controller::formats::require_level;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal, bridge_8, reasons};
 use crate::net::BoxFuture;
 use crate::net;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Form;
 use crate::protocol::native::{Kind, QuorumMember, QuorumStatus, WireError};
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{HostPort, RaftNodeId, Uuid, time};
@@ -100,6 +102,9 @@ impl Inner {
             let deadline = time::now() + within;
             let registration_deadline = time::now() + REGISTRATION_WAIT_MAX.min(within / 2);
             if let Err(refusal) = require_level(&self.images.borrow(), call.request.format_level()) {
+                return Ok(Err(refusal));
+            }
+            if let Err(refusal) = self.require_access_at_level_8(&call, within).await? {
                 return Ok(Err(refusal));
             }
             // Such a request is never applied, so the next controller can be asked when one freezes or dies.
@@ -194,9 +199,13 @@ impl Inner {
         call: &ControllerCall,
         within: Duration,
     ) -> Result<Reply, net::Error> {
-        let sent = bridge_8::write_call(call, self.identity.form());
-        let (reply, payload) =
-            self.transport.exchange(address, Kind::Controller, &sent, Bytes::new(), within).await?;
+        let form = self.identity.form();
+        let sent = bridge_8::write_call(call, form);
+        let (kind, payload) = match &call.authorization {
+            Some(it) if form == Form::Current => (Kind::Authorized, codec::encode(it).into()),
+            _ => (Kind::Controller, Bytes::new()),
+        };
+        let (reply, payload) = self.transport.exchange(address, kind, &sent, payload, within).await?;
         Ok(bridge_8::read_reply(&call.request, reasons::attach(reply, &payload)?))
     }
 

@@ -108,13 +108,14 @@ async fn remove(connect: &Connect, args: RemoveArgs) -> Result<(), Failure> {
     let session = Session::open(connect).await?;
     session.warn_if_stale().await;
     let plan = session.service.plan_acl_removal(&session.context, &filters).await?;
+    if plan.acls.is_empty() && !args.dry_run {
+        session.service.require_current(&session.context).await?;
+        session.service.confirm_revocation(&session.context).await?;
+    }
     if plan.acls.is_empty() && !args.if_exists {
         return Err(Failure::refused(format!(
             "{NO_MATCH}; names are compared exactly, and Deny ACLs need --deny; see `kontiki acl list`"
         )));
-    }
-    if plan.acls.is_empty() && !args.dry_run {
-        session.service.require_current(&session.context).await?;
     }
     warn(plan.review.texts());
     if args.dry_run || plan.acls.is_empty() {

@@ -191,7 +191,11 @@ impl Target {
             }
         };
         plan.applied = plan.problems.is_empty();
-        refuse(manifest, plan, PARTIAL)
+        refuse(manifest, plan, PARTIAL)?;
+        if manifest.acls.is_some() || manifest.roles.is_some() || manifest.users.is_some() {
+            self.service.confirm_revocation(&self.context).await?;
+        }
+        Ok(())
     }
 }
 

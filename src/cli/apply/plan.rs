@@ -251,7 +251,7 @@ impl Planner<'_> {
                 _ if self.plan.warnings.last() == Some(&text) => {}
                 _ => {
                     self.plan.needs_confirmation |=
-                        ![Concern::Warning, Concern::Loss].contains(&concern);
+                        ![Concern::Warning, Concern::Restriction, Concern::Loss].contains(&concern);
                     self.plan.warnings.push(text);
                 }
             }

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::Target;
 use super::plan::Change;
-use crate::cli::output::warn;
 use crate::cli::schema::remote::Remote;
 use crate::client::{Error, NewTopic};
 use crate::cluster::deletion::DeleteRequest;
@@ -19,7 +18,7 @@ use crate::controller::{ConfigOperation, QuotaChange, Refusal};
 use crate::metadata::protection::Scope;
 use crate::metadata::security::AclBinding;
 use crate::metadata::topic_limits::Limits;
-use crate::service::user_edit::NewPassword;
+use crate::service::user_edit::{NewPassword, UserEdit};
 use crate::service::{AclOperation, Resource};
 use crate::types::ConfigResource;
 
@@ -138,9 +137,7 @@ async fn send(
         Step::Role(name, change) => {
             let request =
                 ChangeRole { name: name.clone(), change: change.clone(), dry_run: validate_only };
-            if !service.submit_role(context, &request).await?.removed_members.is_empty() {
-                warn(service.unconfirmed(context).await);
-            }
+            service.submit_role(context, &request).await?;
         }
         Step::Registry(call) if validate_only => Remote::new(admin).authorize(call).await?,
         Step::Registry(call) => _ = Remote::new(admin).ask::<Value>(call.clone()).await?,
@@ -148,8 +145,12 @@ async fn send(
             service.check_access(context, AclOperation::Alter, Resource::Cluster).await?
         }
         Step::CreateUser(name, new) => _ = service.create_user(context, name, new).await?,
-        Step::SetPassword(name, new) => _ = service.set_password(context, name, new).await?,
-        Step::DeleteUser(name) => warn(service.delete_user(context, name, None).await?.warnings),
+        Step::SetPassword(name, new) => {
+            _ = service.edit_user(context, name, UserEdit::SetPassword(new)).await?
+        }
+        Step::DeleteUser(name) => {
+            _ = service.edit_user(context, name, UserEdit::Delete(None)).await?
+        }
         Step::AddAcl(_) => return admin.create_acls(acls.collect()).await.map(refusals),
         Step::RemoveAcl(_) => {
             return admin.delete_acls(acls.map(Into::into).collect()).await.map(refusals);

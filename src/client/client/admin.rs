@@ -455,7 +455,8 @@ impl Admin {
                         }
                     }
                 }
-                if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
+                let may_have_changed = is_uncertain && !call.request.is_validate_only();
+                if let Some(error) = refused_login.filter(|_| !is_there && !may_have_changed) {
                     return Err(error);
                 }
                 let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
@@ -476,6 +477,11 @@ impl Admin {
     /// Reloads the broker addresses that calls to a single replica use.
     pub async fn refresh(&self) -> Result<Arc<ClusterView>, Error> {
         self.cluster.refresh(&self.cluster.view()).await
+    }
+
+    /// The result of the last [`Admin::refresh`].
+    pub fn known_view(&self) -> Arc<ClusterView> {
+        self.cluster.view()
     }
 
     /// Loads the leaders of all topics, now and at each refresh. Otherwise every topic that is used causes a refresh, which

@@ -57,15 +57,20 @@ impl ClusterService {
         let mut all = AclFindings::new();
         for acl in added {
             let mut review = names::new_acl(acl);
-            review.add(Concern::Warning, match (decide(&after, &members[1], &settings, acl), acl.permission) {
-                (Decision::Denied(deny), Allow) => Some(format!("an existing ACL takes precedence: {}", sentence(deny))),
-                (Decision::SuperUser, Deny) => Some(super_user(acl)),
-                _ if is_open(&before, &settings, acl) => Some(format!(
-                    "this is the first ACL of {}; clients that relied on allow.everyone.if.no.acl.found lose access",
-                    pattern(acl)
-                )),
-                _ => None,
-            });
+            review.add(
+                Concern::Warning,
+                match (decide(&after, &members[1], &settings, acl), acl.permission) {
+                    (Decision::Denied(deny), Allow) => {
+                        Some(format!("an existing ACL takes precedence: {}", sentence(deny)))
+                    }
+                    (Decision::SuperUser, Deny) => Some(super_user(acl)),
+                    _ => None,
+                },
+            );
+            review.add(Concern::Restriction, is_open(&before, &settings, acl).then(|| format!(
+                "this is the first ACL of {}; clients that relied on allow.everyone.if.no.acl.found lose access",
+                pattern(acl)
+            )));
             review.add(Concern::Warning, misspelt.get(&acl.principal).cloned());
             let unmatched = match acl.principal.strip_prefix(ROLE) {
                 Some(role) if !roles[1].contains_key(role) => {

@@ -78,7 +78,7 @@ pub fn write_call(call: &ControllerCall, form: Form) -> Cow<'_, ControllerCall> 
         }
         _ => return Cow::Borrowed(call),
     };
-    Cow::Owned(ControllerCall { principal: call.principal.clone(), request, once: call.once })
+    Cow::Owned(ControllerCall { once: call.once, ..ControllerCall::new(&call.principal, request) })
 }
 
 /// Returns the call that was received, and the form in which its sender expects the reply.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::{OfflineImage, PartitionImage, RegisterBrokerRecord};
+use crate::metadata::security::Authorization;
+use crate::metadata::{MetadataImage, OfflineImage, PartitionImage, RegisterBrokerRecord};
 use crate::protocol::ErrorCode;
 pub use crate::protocol::Refusal;
 use crate::protocol::native::QuorumStatus;
+use crate::types::probes::regressed;
 use crate::types::{
     BrokerEpoch, ClusterId, ConfigResource, LeaderEpoch, MetadataIndex, NodeId, PartitionEpoch,
     TopicId, TopicIdPartition, Uuid,
@@ -31,11 +33,20 @@ pub struct ControllerCall {
     pub request: ControllerRequest,
     /// Of a change that its client may ask for again when it hears nothing: all copies are one change, and get its answer.
     pub once: Option<Uuid>,
+    /// Set by the node that has allowed a client's change. It travels beside the call, so no client can set it.
+    #[serde(skip)]
+    pub authorization: Option<Authorization>,
 }
 
 impl ControllerCall {
     pub fn new(principal: impl Into<String>, request: ControllerRequest) -> Self {
-        Self { principal: principal.into(), request, once: None }
+        Self { principal: principal.into(), request, once: None, authorization: None }
+    }
+
+    /// Refuses the call if its caller's access has changed since it was allowed.
+    pub fn require_access(&self, image: &MetadataImage) -> Result<(), Refusal> {
+        let authorization = self.authorization.as_ref().filter(|_| !regressed!(TrustOldAccess));
+        authorization.map_or(Ok(()), |it| image.require_current(it))
     }
 }
 

@@ -179,7 +179,12 @@ impl<'a> Turn<'a> {
             }
             _ => Ok(()),
         };
-        let mut decision = is_ready
+        let is_allowed = match request {
+            DecisionRequest::Call(call) => call.require_access(&self.image),
+            _ => Ok(()),
+        };
+        let mut decision = is_allowed
+            .and(is_ready)
             .and_then(|()| formats::gate(&self.image, &self.members, request, ungated))
             .unwrap_or_else(Decision::refused);
         let asked = match request {

@@ -8,6 +8,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::record::{OfflineImage, PartitionImage, RegisterBrokerRecord};
+use super::security::AccessChanges;
 use super::tables::Tables;
 use crate::types::{
     BrokerEpoch, ConfigResource, LeaderEpoch, MetadataIndex, NodeId, TimestampMs, TopicId,
@@ -31,6 +32,8 @@ pub struct MetadataImage {
     pub configs: OrdMap<ConfigResource, OrdMap<String, String>>,
     #[serde(skip)]
     pub tables: Tables,
+    #[serde(skip)]
+    pub access_changes: AccessChanges,
     pub features: OrdMap<String, i16>,
     pub next_producer_id: i64,
     /// Per broker: its last numbered request and the encoded reply.

@@ -120,7 +120,12 @@ impl MetadataImage {
         records: &[MetadataRecord],
     ) -> Result<(), ReplayError> {
         let mut states = SharedStates::default();
-        records.iter().try_for_each(|record| self.replay_record(index, record, &mut states))
+        let tables = self.tables.clone();
+        records.iter().try_for_each(|record| self.replay_record(index, record, &mut states))?;
+        if !tables.is_same(&self.tables) {
+            self.note_access_changes(index, &Self { tables, ..Self::default() });
+        }
+        Ok(())
     }
 
     fn replay_record(

@@ -131,13 +131,17 @@ impl Access {
     ) -> Result<RequestContext, Failure> {
         let (listener, address) = (context.listener().clone(), context.address());
         let Some(token) = credentials.login_token() else {
+            let before = service.before_login();
             let login = self.verify(credentials, (address, 0).into()).await?;
-            return Ok(RequestContext::of_login(&login, listener, address));
+            return Ok(
+                RequestContext::of_login(&login, listener, address).revocable(before, &login)
+            );
         };
         let console = self.console.as_ref().ok_or_else(|| disclosed(NO_CONSOLE))?;
         let groups = console.verify(&token, service).await?;
         let context = RequestContext::new(Principal::user(token.user()), listener, address);
-        Ok(context.authenticated_by(Authentication::ConsoleLogin).in_groups(groups))
+        let context = context.authenticated_by(Authentication::ConsoleLogin).in_groups(groups);
+        Ok(service.while_logged_in(context, &token, console.terms()))
     }
 
     async fn verify(

@@ -56,6 +56,10 @@ impl ConsoleLogins {
         Ok(login.groups.into())
     }
 
+    pub(super) fn terms(&self) -> &str {
+        self.provider.terms()
+    }
+
     fn check_user(&self, user: &str) -> Result<(), Failure> {
         // With `peer.principals=User:*`, nodes differ from others only by their listener.
         let is_node = !self.nodes.contains_all() && self.nodes.contains(user);

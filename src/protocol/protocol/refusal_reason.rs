@@ -23,6 +23,8 @@ pub enum RefusalReason {
     DrainStopsWrites { node_id: NodeId, partitions: usize, lagging: Option<Vec<NodeId>> },
     /// A change would break these limits of a topic or a prefix.
     OverLimits(Vec<Breach>),
+    /// The caller's access has changed since the metadata by which a node allowed the request.
+    OutdatedAccess,
 }
 
 /// One limit that a change would break.
@@ -41,6 +43,7 @@ impl RefusalReason {
             Self::LastInSyncReplica { .. }
             | Self::DrainStopsWrites { .. }
             | Self::OverLimits(_) => ErrorCode::PolicyViolation,
+            Self::OutdatedAccess => ErrorCode::LeaderNotAvailable,
         }
     }
 }
@@ -80,6 +83,10 @@ impl fmt::Display for RefusalReason {
                 });
                 f.write_str(&Vec::from_iter(each).join(". Also, "))
             }
+            Self::OutdatedAccess => f.write_str(
+                "nothing was changed: the caller's access has changed, and the node that took the \
+                 request does not have that metadata yet; try another node",
+            ),
         }
     }
 }

@@ -147,6 +147,8 @@ pub enum Regression {
     EndQuorumWithoutSyncs,
     /// A reassignment removes the replicas that have synced a committed record, and keeps one that has not.
     MoveWithoutSyncs,
+    /// The controller commits a change that was allowed before its caller lost the right.
+    TrustOldAccess,
 }
 
 impl Regression {
@@ -194,6 +196,7 @@ impl Regression {
             Self::CompareOneLogTooFew,
             Self::EndQuorumWithoutSyncs,
             Self::MoveWithoutSyncs,
+            Self::TrustOldAccess,
         ]
         .into_iter()
     }

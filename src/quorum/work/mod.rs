@@ -5,6 +5,7 @@
 //! active controller answers `None`.
 
 mod acting;
+mod lag;
 mod permits;
 mod reporting;
 
@@ -19,6 +20,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use self::acting::Term;
+pub use self::lag::MetadataLag;
 use self::permits::Permits;
 pub(super) use self::reporting::run;
 use super::transport::Transport;
@@ -67,6 +69,7 @@ pub(super) struct Work {
     term: Mutex<Option<Term>>,
     last_answer: Mutex<Option<Answer>>,
     permits: Permits,
+    lag: Arc<MetadataLag>,
 }
 
 /// The active controller's answer to one of this node's periodic health reports.
@@ -133,6 +136,10 @@ impl Quorum {
     /// The cluster clock: the time that the nodes agree on, and whether this node may expire data.
     pub fn clock(&self) -> Arc<ClusterClock> {
         self.inner.contacts.work.clock().clone()
+    }
+
+    pub fn metadata_lag(&self) -> &Arc<MetadataLag> {
+        &self.inner.contacts.work.lag
     }
 
     /// How long the current sync of this node's metadata log has been running.

@@ -33,6 +33,7 @@ pub(crate) async fn run(node: Weak<Inner>, session: Duration) {
         let gap = now - std::mem::replace(&mut last_tick, now);
         let image = node.images.borrow().clone();
         node.contacts.work.grant_applied_permits(image.index);
+        node.contacts.work.lag.on_tick(image.index, now);
         if !node.gate.is_confirmed() {
             continue;
         }
@@ -83,6 +84,7 @@ impl Work {
     fn on_answer(&self, from: RaftNodeId, sent: Sent, answer: Option<(Standing, Option<Permit>)>) {
         let Some((Standing { term, patience, still_led }, permit)) = answer else { return };
         if let Some(permit) = permit {
+            self.lag.on_announced(permit.metadata_index);
             self.permits.add(permit, sent.until_ms);
             self.grant_applied_permits(sent.applied_index);
         }

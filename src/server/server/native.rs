@@ -96,7 +96,7 @@ async fn serve_calls(
         context = RequestContext::of_login(identity, context.listener().clone(), context.address())
             .revocable(before, identity);
     }
-    let context = operations.apply_claim(context, claim).await;
+    let context = operations.while_current(operations.apply_claim(context, claim).await);
     let served = [Purpose::Client];
     let hello =
         accept_hello(&mut reader, &mut writer, operations.identity(), &served, limits).await?;
@@ -156,7 +156,7 @@ async fn serve_calls(
             Some(_) = revocation.join_next(), if calls.is_empty() => break LAST_ANSWERS,
         };
         match frame {
-            Ok(Some(_)) if service.context.is_revoked() => break LAST_ANSWERS,
+            Ok(Some(_)) if service.context.end_of_access().is_some() => break LAST_ANSWERS,
             // Native clients renew a session by moving to a new connection.
             Ok(Some(_)) if login.as_ref().is_some_and(NativeLogin::note_expiry) => {
                 break LAST_ANSWERS;

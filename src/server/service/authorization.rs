@@ -89,6 +89,11 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
         true
     }
 
+    /// The principals whose ACLs and roles decide the caller's access. Empty if the metadata does not decide it.
+    fn relied_on(&self, _context: &RequestContext) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The members of the roles that decisions use.
     fn members(&self) -> Arc<Members> {
         Arc::default()

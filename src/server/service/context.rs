@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use super::Claim;
-use super::revocation::{BeforeLogin, StoredLogin};
+use super::revocation::{BeforeLogin, OUTDATED, REVOKED, StoredLogin};
 use crate::broker::usage::Client;
 use crate::protocol::kafka::Text;
+use crate::quorum::work::MetadataLag;
 use crate::security::acl::Groups;
 use crate::security::quota::Meter;
 use crate::security::sasl::{Authenticated, Mechanism};
@@ -78,6 +79,8 @@ struct Connection {
     /// `None` if the caller has no groups.
     groups: Option<Arc<Groups>>,
     stored_login: Option<Arc<StoredLogin>>,
+    /// Set if the metadata decides the caller's access.
+    lag: Option<Arc<MetadataLag>>,
     listener: ListenerName,
     address: IpAddr,
     socket: Option<Arc<ClientSocket>>,
@@ -107,6 +110,7 @@ impl RequestContext {
             principal,
             groups: None,
             stored_login: None,
+            lag: None,
             listener,
             address,
             socket: None,
@@ -146,9 +150,17 @@ impl RequestContext {
     }
 
     /// Makes the connection's access end when the credential of its `login` is deleted from the metadata.
-    pub(crate) fn revocable(mut self, before: Option<BeforeLogin>, login: &Authenticated) -> Self {
-        let stored = before.and_then(|it| it.into_stored(login));
-        Arc::make_mut(&mut self.connection).stored_login = stored.map(Arc::new);
+    pub fn revocable(self, before: Option<BeforeLogin>, login: &Authenticated) -> Self {
+        self.with_stored_login(before.and_then(|it| it.into_stored(login)))
+    }
+
+    pub(super) fn with_stored_login(mut self, login: Option<StoredLogin>) -> Self {
+        Arc::make_mut(&mut self.connection).stored_login = login.map(Arc::new);
+        self
+    }
+
+    pub(super) fn with_lag(mut self, lag: Option<Arc<MetadataLag>>) -> Self {
+        Arc::make_mut(&mut self.connection).lag = lag;
         self
     }
 
@@ -158,8 +170,17 @@ impl RequestContext {
 
     /// Whether the user or delegation token with which the connection has logged in was deleted since.
     #[inline]
-    pub(crate) fn is_revoked(&self) -> bool {
+    pub(super) fn has_deleted_credential(&self) -> bool {
         self.stored_login().is_some_and(|it| it.is_revoked())
+    }
+
+    /// Why the connection may not be served any more, if so.
+    #[inline]
+    pub(crate) fn end_of_access(&self) -> Option<&'static str> {
+        if self.has_deleted_credential() {
+            return Some(REVOKED);
+        }
+        self.connection.lag.as_ref().is_some_and(|it| it.is_outdated()).then_some(OUTDATED)
     }
 
     pub fn authenticated_by(mut self, authentication: Authentication) -> Self {

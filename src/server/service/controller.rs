@@ -1,6 +1,7 @@
 //! Requests that clients send to the active controller, and the permission that each needs.
 //!
-//! The node that receives a request authorizes it and forwards the allowed items under the caller's principal.
+//! The node that receives a request authorizes it and forwards the allowed items under the caller's principal; see
+//! `forwarding`.
 
 use std::mem;
 use std::time::Duration;
@@ -27,7 +28,7 @@ impl Policy {
     /// Returns a refusal if `frame`, forwarded by another node, deletes topics while `delete.topic.enable` is false here.
     /// Kafka reads that setting on the controller, so the forwarding broker may not have it.
     pub fn refuse_forwarded(&self, frame: &Frame) -> Option<Refusal> {
-        if self.delete_topic_enable || frame.kind != Kind::Controller {
+        if self.delete_topic_enable || !matches!(frame.kind, Kind::Controller | Kind::Authorized) {
             return None;
         }
         let deletes = match bridge_8::read_call(frame.body().ok()?).0.request {
@@ -80,7 +81,14 @@ impl Service {
             }
             context.principal().as_str().clone_into(&mut call.principal);
             let mut trail = self.trail(context, || self.changes_of(&call.request));
-            let denied = trail.admitted(self.admit(context, &mut call.request))?;
+            let admitted = match call.request.is_validate_only() {
+                true => Ok(None),
+                false => self.authorization_of(context),
+            };
+            let denied = trail.admitted(admitted.and_then(|authorization| {
+                call.authorization = authorization;
+                self.admit(context, &mut call.request)
+            }))?;
             let empty_reply = reply_without_items(&call.request, self.node.image().index);
             if empty_reply.is_some() || !call.request.must_happen_once() {
                 // The controller would store the answer, and such a request may have needed no permission.
@@ -117,7 +125,7 @@ impl Service {
 
     /// Authorizes a controller request: removes its denied items, or refuses it as a whole. The `match` has no wildcard
     /// arm, so that every new request type must define its rule.
-    fn admit(
+    pub(super) fn admit(
         &self,
         context: &RequestContext,
         request: &mut ControllerRequest,

@@ -66,6 +66,7 @@ impl<F: Fn(&str) -> bool> Hiding<F> {
             }
             // These name only brokers, and the topics that the request changes.
             RefusalReason::DrainStopsWrites { .. } | RefusalReason::OverLimits(_) => {}
+            RefusalReason::OutdatedAccess => return None,
         }
         Some(reason.into())
     }

@@ -12,6 +12,7 @@ use ring::digest::{SHA256, digest};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
+use super::revocation::StoredLogin;
 use super::{Principal, RequestContext, Service};
 use crate::controller::envelope::Request;
 use crate::controller::logins::ChangeLogin;
@@ -157,6 +158,19 @@ impl Service {
             return Err(Refusal::new(ErrorCode::LeaderNotAvailable, message));
         }
         Ok(find())
+    }
+
+    /// Makes the access of `context` end with the login of `token`.
+    pub fn while_logged_in(
+        &self,
+        context: RequestContext,
+        token: &LoginToken,
+        terms: &str,
+    ) -> RequestContext {
+        let quorum = self.policy.quorum.as_ref();
+        context.with_stored_login(
+            quorum.map(|it| StoredLogin::of_console(it.images(), token.key(it, terms))),
+        )
     }
 
     /// Ends the login of `token`. Needs no permission, because only its holder knows the token.

@@ -24,6 +24,7 @@ pub mod deleted_topics;
 mod denied;
 mod dry_run;
 pub mod envelope;
+mod forwarding;
 mod groups;
 pub mod hanging_calls;
 pub mod hidden_offsets;

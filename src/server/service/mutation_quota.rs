@@ -41,7 +41,7 @@ impl Service {
     ) -> Result<ControllerReply, Refusal> {
         let rate = context.meter().and_then(|meter| Some((meter, meter.mutation_rate()?)));
         let Some((meter, rate)) = rate.filter(|_| is_mutation(&call.request)) else {
-            return self.node.forward(call, timeout).await;
+            return self.forward_authorized(context, call, timeout).await;
         };
         let deadline = time::now() + timeout;
         let left = || deadline.saturating_duration_since(time::now());
@@ -50,7 +50,7 @@ impl Service {
         if context.is_permissive() {
             let waited = tokio::time::timeout(left(), self.charge_whole(meter, &partitions)).await;
             waited.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, exceeded))?;
-            return self.node.forward(call, timeout).await;
+            return self.forward_authorized(context, call, timeout).await;
         }
         let charged = self.charge(meter, partitions.clone()).await;
         let message = format!(
@@ -72,7 +72,7 @@ impl Service {
         };
         // The controller repeats its first answer to a known idempotency key, and a retry may have other items left.
         call.once.take_if(|_| !throttled.is_empty());
-        let mut reply = self.node.forward(call, left()).await?;
+        let mut reply = self.forward_authorized(context, call, left()).await?;
         match &mut reply {
             ControllerReply::CreateTopics { results, .. } => {
                 *results = throttled.merge(take(results))

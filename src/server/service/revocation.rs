@@ -1,6 +1,6 @@
-//! Ends the access of a connection whose SCRAM user or delegation token is deleted.
+//! Ends the access of a connection whose stored credential is deleted, or whose node has outdated metadata.
 //!
-//! Invariant: front ends ask [`RequestContext::is_revoked`] before each request, and after each wait for records. So a deletion
+//! Invariant: front ends ask [`RequestContext::end_of_access`] before each request, and after each wait for records. So a deletion
 //! holds on a node as soon as it has applied it. The task of [`RequestContext::revocation`] only closes idle connections.
 
 use std::sync::Arc;
@@ -17,15 +17,20 @@ use super::{BrokerService, RequestContext, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::metadata::MetadataImage;
+use crate::metadata::logins::{ConsoleLogin, LoginKey};
 use crate::metadata::security::{CredentialOrigin, ScramMechanism, Table};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::PartitionError;
+use crate::quorum::Quorum;
+use crate::quorum::work::MetadataLag;
 use crate::security::sasl::Authenticated;
 use crate::types::MetadataIndex;
 use crate::types::tasks::boxed;
 
-pub(crate) const REVOKED: &str = "its user or delegation token was deleted";
+pub(crate) const REVOKED: &str = "its user, delegation token or console login was deleted";
+pub(super) const OUTDATED: &str =
+    "this node's metadata is outdated, so it cannot tell what a client may do; use another node";
 
 /// The pause between two checks of an idle connection. It bounds their cost while metadata changes often.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,7 +39,7 @@ type Images = watch::Receiver<Arc<MetadataImage>>;
 type CredentialKey = (String, ScramMechanism);
 
 /// The stored credentials as they were before a login, so that a deletion during the login counts.
-pub(crate) struct BeforeLogin {
+pub struct BeforeLogin {
     images: Images,
     origins: Table<CredentialKey, CredentialOrigin>,
 }
@@ -52,13 +57,32 @@ pub(super) struct StoredLogin {
 enum Credential {
     User(CredentialKey, Option<CredentialOrigin>),
     Token(String),
+    Console(LoginKey),
 }
 
 impl Service {
-    pub(crate) fn before_login(&self) -> Option<BeforeLogin> {
+    pub fn before_login(&self) -> Option<BeforeLogin> {
         let images = self.policy.quorum.as_ref()?.images();
         let origins = images.borrow().rows();
         Some(BeforeLogin { images, origins })
+    }
+
+    /// The node's lag, if the metadata decides the caller's access.
+    fn lag_for(&self, context: &RequestContext) -> Option<&Arc<MetadataLag>> {
+        let by_acls =
+            self.policy.authorizer.as_ref().is_some_and(|it| !it.relied_on(context).is_empty());
+        let quorum = self.policy.quorum.as_ref();
+        quorum.filter(|_| by_acls || context.stored_login().is_some()).map(Quorum::metadata_lag)
+    }
+
+    pub(super) fn is_outdated_for(&self, context: &RequestContext) -> bool {
+        self.lag_for(context).is_some_and(|it| it.is_outdated())
+    }
+
+    /// Makes the connection's access end when this node's metadata becomes outdated.
+    pub(crate) fn while_current(&self, context: RequestContext) -> RequestContext {
+        let lag = self.lag_for(&context).cloned();
+        context.with_lag(lag)
     }
 }
 
@@ -75,11 +99,19 @@ impl BeforeLogin {
                 Credential::User(key, origin)
             }
         };
-        Some(StoredLogin { images: self.images, credential, found_at: AtomicU64::new(u64::MAX) })
+        Some(StoredLogin::new(self.images, credential))
     }
 }
 
 impl StoredLogin {
+    fn new(images: Images, credential: Credential) -> Self {
+        Self { images, credential, found_at: AtomicU64::new(u64::MAX) }
+    }
+
+    pub(super) fn of_console(images: Images, key: LoginKey) -> Self {
+        Self::new(images, Credential::Console(key))
+    }
+
     pub(super) fn is_revoked(&self) -> bool {
         if self.images.borrow().index == self.found_at.load(Relaxed) {
             return false;
@@ -87,6 +119,7 @@ impl StoredLogin {
         let image = self.images.borrow().clone();
         let is_found = match &self.credential {
             Credential::Token(id) => image.delegation_token(id).is_some(),
+            Credential::Console(key) => image.rows::<ConsoleLogin>().get(key).is_some(),
             Credential::User(key, origin) => {
                 image.scram_credential(&key.0, key.1).is_some()
                     && image.rows::<CredentialOrigin>().get(key) == *origin
@@ -100,12 +133,10 @@ impl StoredLogin {
 }
 
 impl RequestContext {
-    /// Fails if the connection's credential is deleted. Clients retry this error, and then fail to log in.
+    /// Fails if the connection's access has ended. Clients retry this error, and must then log in again.
     pub(super) fn require_unrevoked(&self) -> Result<(), PartitionError> {
-        if !self.is_revoked() {
-            return Ok(());
-        }
-        let message = format!("the connection ends: {REVOKED}");
+        let Some(reason) = self.end_of_access() else { return Ok(()) };
+        let message = format!("the connection ends: {reason}");
         Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message))
     }
 

@@ -8,9 +8,11 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::revocation::OUTDATED;
 use super::{AclOperation, Authorizer, RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
+use crate::metadata::security::Authorization;
 use crate::protocol::ErrorCode;
 use crate::security::acl::{Access, AclFollower, AclSettings, Members};
 
@@ -65,6 +67,17 @@ impl Authorizer for StandardAuthorizer {
         })
     }
 
+    fn relied_on(&self, context: &RequestContext) -> Vec<String> {
+        if self.is_super_user(context) {
+            return Vec::new();
+        }
+        let principal = context.principal().as_str();
+        let inherited = self.members().inherited(principal, &context.groups());
+        let any_acl = self.settings.allow_if_no_acl.then_some(Authorization::ANY_ACL);
+        let all = inherited.iter().map(|it| &**it).chain([principal, "User:*"]).chain(any_acl);
+        all.map(str::to_owned).collect()
+    }
+
     fn members(&self) -> Arc<Members> {
         self.acls.get().map(AclFollower::members).unwrap_or_default()
     }
@@ -78,6 +91,9 @@ impl Service {
     /// Waits briefly until this node can authorize the caller, and fails if it still cannot. Front ends call this
     /// before a client's first request, because clients treat a denial as fatal.
     pub async fn wait_for_acls(&self, context: &RequestContext) -> Result<(), Refusal> {
+        if self.is_outdated_for(context) {
+            return Err(Refusal::new(ErrorCode::LeaderNotAvailable, OUTDATED));
+        }
         if let Some(guard) = self.policy.acl_guard.as_ref().filter(|it| it.admit().is_err()) {
             let _ = Box::pin(timeout(LOAD_WAIT, guard.stops_node())).await;
             return guard.admit();

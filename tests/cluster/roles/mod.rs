@@ -5,6 +5,7 @@
 mod commands;
 mod front_ends;
 mod manual;
+mod outdated;
 mod revocation;
 
 use kontiki::client::{Client, ClientConfig, Protocol, Security};
@@ -32,6 +33,12 @@ impl Site {
     }
 
     async fn start_with(more: &[(&str, &str)]) -> Self {
+        let mut site = Self::prepare(more).await;
+        site.launch().await;
+        site
+    }
+
+    async fn prepare(more: &[(&str, &str)]) -> Self {
         let provider = Provider::start();
         let keys = format!("{}/keys", provider.issuer);
         let own_login = "org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -70,10 +77,15 @@ impl Site {
                 site.address(id)
             );
             site.cluster.node(id).set("listeners", &listeners);
-            site.cluster.launch(id);
         }
-        site.cluster.ready().await;
         site
+    }
+
+    async fn launch(&mut self) {
+        for id in self.cluster.ids() {
+            self.cluster.launch(id);
+        }
+        self.cluster.ready().await;
     }
 
     /// The SASL listener of node `id`.

@@ -15,9 +15,9 @@ use super::{Site, begin_login, send_login};
 use crate::harness::kafka::{Connection, api_versions, frame};
 use crate::link::site::assert_names;
 
-const PASSWORD: &str = "a long password";
+pub(super) const PASSWORD: &str = "a long password";
 
-fn scram_connection(address: &str, user: &str) -> Connection {
+pub(super) fn scram_connection(address: &str, user: &str) -> Connection {
     let (mut connection, first) = (Connection::to(address), format!("n={user},r=nonce"));
     begin_login(&mut connection, "SCRAM-SHA-256");
     let challenge = send_login(&mut connection, format!("n,,{first}"));
@@ -43,7 +43,7 @@ fn fetch(max_wait_ms: i32) -> FetchRequest {
 }
 
 #[track_caller]
-fn assert_closed(connection: &mut Connection) {
+pub(super) fn assert_closed(connection: &mut Connection) {
     let read = connection.stream.read(&mut [0]).map_err(|it| it.kind());
     assert!(matches!(read, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{read:?}");
 }
@@ -126,10 +126,10 @@ async fn a_live_broker_that_does_not_confirm_a_revocation_is_named() {
     let controller = site.controller().await;
     let (admin, late) = (site.node(controller), controller % 3 + 1);
     admin.ok("role create team --member User:a --member User:b");
-    assert!(!admin.ok("role remove-member team User:a").to_string().contains("not confirmed"));
+    admin.ok("role remove-member team User:a");
     site.cluster.pause(late);
-    let warnings = admin.ok("role remove-member team User:b")["warnings"].take();
-    assert_names(&warnings, &[&format!("may allow the old access until they have it: {late};")]);
+    let named = format!("may allow the old access until they have it: {late};");
+    admin.refused("role remove-member team User:b", &[&named]);
     site.cluster.resume(late);
 }
 

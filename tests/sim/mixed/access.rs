@@ -14,9 +14,9 @@ use kontiki_control::metadata::MetadataImage;
 use kontiki_control::metadata::demotion::Demotion;
 use kontiki_control::metadata::logins::{ConsoleLogin, LoginKey};
 use kontiki_control::metadata::security::{
-    AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
+    AclBinding, AclOperation, AclPermission, Authorization, PatternType, ResourceType,
 };
-use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::{ErrorCode, RefusalReason};
 use kontiki_protocol::types::simulation::mark;
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{MetadataIndex, NodeId, Uuid, random};
@@ -31,7 +31,8 @@ use crate::nemesis::pick;
 const EVERYWHERE: &str = "a change of access is checked on all live brokers at its answer";
 const RESTARTED: &str = "a restarted broker decides by an earlier change of access";
 const RECREATED: &str = "a deleted role is created again without its ACL";
-pub(super) const PATHS: &[&str] = &[limits::REFUSED, EVERYWHERE, RESTARTED, RECREATED];
+const LATE: &str = "a change that was allowed before a revocation is refused after it";
+pub(super) const PATHS: &[&str] = &[limits::REFUSED, EVERYWHERE, RESTARTED, RECREATED, LATE];
 
 const MEMBERS: [&str; 3] = ["User:a", "User:b", "Group:g"];
 /// Each caller's user, and whether it is in the group `g`.
@@ -123,6 +124,10 @@ impl Driver<'_> {
                 _ => format!("r{count}"),
             };
             let mut team = teams.known.remove(&name).unwrap_or_default();
+            let members = team.members.clone().unwrap_or_default();
+            let brokers =
+                self.cluster.running_brokers().into_iter().filter_map(|it| self.cluster.broker(it));
+            let batch_index = brokers.map(|it| it.image().batch_index).max().unwrap_or(0);
             let answer = if pick(&[true, true, true, false]) {
                 let change = draw_role_change(&name, &mut team);
                 self.send_access(ChangeRole { name: name.clone(), change, dry_run: false }).await
@@ -137,6 +142,10 @@ impl Driver<'_> {
                     }
                 }
             };
+            let principals = Vec::from_iter(&members - &team.members.clone().unwrap_or_default());
+            if answer.is_some() && !principals.is_empty() {
+                self.use_revoked_right(Authorization { batch_index, principals }).await;
+            }
             let Some(teams) = &mut self.teams else { return };
             match answer {
                 Some(index) => _ = teams.known.insert(name, Team { index, ..team }),
@@ -144,6 +153,32 @@ impl Driver<'_> {
             }
         }
         self.judge_decisions();
+    }
+
+    /// Sends a change that a broker allowed before a revocation which has been answered since. It must not be committed.
+    async fn use_revoked_right(&mut self, authorization: Authorization) {
+        let (cluster, text) = (self.cluster, format!("a change by {authorization:?}"));
+        note(format!("> {text}"));
+        let request = EndLogins { user: "late".to_owned(), dry_run: false }.to_request();
+        let call = ControllerCall {
+            authorization: Some(authorization),
+            ..ControllerCall::new("late", request)
+        };
+        let ask =
+            move |broker: Arc<Broker>| async move { Ok(broker.admin(call, REQUEST_TIMEOUT).await) };
+        match retry(async || cluster.at(cluster.any_broker()?, ask.clone()).await).await {
+            Ok(Ok(_)) if !self.model.is_rolled_back() => {
+                self.report(
+                    Anomaly::Lost,
+                    None,
+                    format!("{text} is accepted after its revocation"),
+                );
+            }
+            Ok(Err(it)) if it.reason.as_deref() == Some(&RefusalReason::OutdatedAccess) => {
+                mark(LATE)
+            }
+            _ => {}
+        }
     }
 
     /// Returns the metadata index of the answer, if one came. Checks that it came after all live brokers had the change.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::metadata::security::AccessChanges;
 use crate::metadata::shared_states::SharedStates;
 use crate::metadata::tables::{TableId, Tables};
 use crate::metadata::{
@@ -209,6 +210,7 @@ impl ImageV1 {
             topic_ids: self.topic_ids.into_iter().collect(),
             configs: to_map(self.configs, |configs| configs.into_iter().collect()),
             tables: Tables::default(),
+            access_changes: AccessChanges::unknown_until(self.batch_index),
             features: self.features.into_iter().collect(),
             next_producer_id: self.next_producer_id,
             sequences: self.sequences.into_iter().collect(),

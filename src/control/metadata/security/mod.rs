@@ -1,6 +1,7 @@
 //! The cluster's security metadata: ACLs, SCRAM credentials, client quotas and delegation tokens.
 
 mod acl;
+mod changes;
 #[cfg(test)]
 mod golden_test;
 mod origin;
@@ -16,6 +17,7 @@ pub use super::tables::Table;
 pub use acl::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternFilter, PatternType, ResourceType,
 };
+pub use changes::{AccessChanges, Authorization};
 pub use origin::CredentialOrigin;
 pub use quota::{QuotaEntity, QuotaKey, QuotaName, QuotaValue, QuotaValues};
 pub use scram::{ScramCredential, ScramMechanism, ScramUser};

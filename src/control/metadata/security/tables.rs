@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    AclBinding, DelegationToken, QuotaEntity, QuotaValues, ScramCredential, ScramMechanism,
-    SecurityRecord,
+    AccessChanges, AclBinding, DelegationToken, QuotaEntity, QuotaValues, ScramCredential,
+    ScramMechanism, SecurityRecord,
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::tables::{Table, TableId, Tables};
@@ -53,7 +53,7 @@ impl MetadataImage {
 
     /// A copy of the image without ACLs, credentials, quotas, tokens and the other internal tables.
     pub fn without_security(&self) -> Self {
-        Self { tables: Tables::default(), ..self.clone() }
+        Self { tables: Tables::default(), access_changes: AccessChanges::default(), ..self.clone() }
     }
 
     /// Whether the records would make a table grow beyond `size_max` bytes.

@@ -60,6 +60,8 @@ kinds! {
     Work = 37,
     /// Asks the active controller about the quorum's members. Served by `quorum`.
     Inquiry = 38,
+    /// As `Controller`, between nodes only. The payload is the call's `Authorization`.
+    Authorized = 39,
     /// Loads or stores the state of a share-partition. Served by the group's coordinator.
     ShareState = 40,
     /// Appends the payload, one batch, to a dead-letter topic. Served by the partition's leader.

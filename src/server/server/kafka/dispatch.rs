@@ -30,7 +30,7 @@ use crate::protocol::kafka::{
 use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
 use crate::server::faults;
 use crate::server::memory::{FREE_SIZE, Share};
-use crate::service::{Authentication, BrokerService, REVOKED, RequestContext};
+use crate::service::{Authentication, BrokerService, RequestContext};
 use crate::storage::Slice;
 use crate::types::log::debug;
 use crate::types::metrics::shortened;
@@ -183,8 +183,8 @@ impl Service for Dispatcher {
     }
 
     fn start(&mut self, frame: BytesMut) -> Started {
-        if self.context.is_revoked() {
-            return Started::Close(REVOKED.to_owned());
+        if let Some(reason) = self.context.end_of_access() {
+            return Started::Close(reason.to_owned());
         }
         if self.counted_id.is_none() {
             self.note_software(&frame);

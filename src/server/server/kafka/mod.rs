@@ -230,6 +230,7 @@ pub(super) async fn serve(
         }
     }
     let context = front.admin_service.apply_claim(context, claim).await.on_socket(socket);
+    let context = front.admin_service.while_current(context);
     if let Err(refusal) = front.admin_service.wait_for_acls(&context).await {
         return debug!(%peer, "closed a client connection: {}", refusal.message);
     }

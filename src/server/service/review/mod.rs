@@ -20,6 +20,8 @@ pub use self::slips::slip;
 pub enum Concern {
     /// The change may not be what was meant, or has a side effect. It needs no confirmation.
     Warning,
+    /// Clients lose access, as the change intends. It needs no confirmation by the operator.
+    Restriction,
     /// A name or an operation has a form that the cluster reads differently, such as `orders*`.
     Malformed,
     /// An ACL or a quota can match no client or resource.
@@ -63,7 +65,9 @@ impl Review {
 
     /// Whether a person should confirm the change.
     pub fn needs_confirmation(&self) -> bool {
-        self.findings.iter().any(|it| it.concern != Concern::Warning)
+        self.findings
+            .iter()
+            .any(|it| ![Concern::Warning, Concern::Restriction].contains(&it.concern))
     }
 
     /// The texts of the findings, without repetitions.
