@@ -66,7 +66,12 @@ impl ClusterService {
             Box::pin(self.review_acls(context, &existing, &wanted, &BTreeSet::new())).await;
         let review = Review::from_iter(findings.into_values());
         if !dry_run {
-            let revokes = restricts(&wanted, &review);
+            // An ACL that exists may be a resource's first, from an attempt that was not confirmed.
+            let revokes = restricts(&wanted, &review)
+                || (acls.len() < wanted.len()
+                    && Box::pin(self.widest_settings(context))
+                        .await
+                        .is_some_and(|it| it.allow_if_no_acl));
             // All are sent, because the listing may have been stale.
             let results = admin.create_acls(wanted.into_iter().collect()).await;
             let results = self.name_open_brokers(context, results).await?;
@@ -105,15 +110,25 @@ impl ClusterService {
         context: &RequestContext,
         plan: AclChange,
     ) -> Result<AclChange> {
+        self.delete_acls(context, &plan.acls).await?;
+        self.confirm_revocation(context).await?;
+        Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
+    }
+
+    /// The caller must end with [`ClusterService::confirm_revocation`].
+    pub(super) async fn delete_acls(
+        &self,
+        context: &RequestContext,
+        acls: &[AclBinding],
+    ) -> Result<()> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        for acls in plan.acls.chunks(REMOVALS_MAX) {
+        for acls in acls.chunks(REMOVALS_MAX) {
             let results = admin.delete_acls(acls.iter().cloned().map(Into::into).collect()).await;
             for result in self.name_open_brokers(context, results).await? {
                 result?;
             }
         }
-        self.confirm_revocation(context).await?;
-        Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
+        Ok(())
     }
 
     /// If `result` failed because a broker has no authorizer, replaces the error by one that names those brokers.

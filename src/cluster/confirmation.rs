@@ -61,7 +61,8 @@ impl ClusterService {
             Err(error) if self.has_lost_login(&error) => None,
             Err(error) => return Err(error),
         };
-        // Without an index, only the refusal of the caller's login confirms.
+        // A caller that has deleted itself gets no index. Only then does a refused login confirm: otherwise it can mean
+        // that the broker lacks the caller's credential.
         let call = Sealed::new(&HasApplied { index: index.unwrap_or(MetadataIndex::MAX) });
         let mut behind = self.live_brokers(admin).await?;
         let deadline = time::now() + PATIENCE;
@@ -71,7 +72,7 @@ impl ClusterService {
             let mut answers = join_all(behind.values().map(ask)).await.into_iter();
             behind.retain(|_, _| match answers.next() {
                 Some(Ok(Ok(Ok(true)))) => false,
-                Some(Ok(Err(error))) => !self.has_lost_login(&error),
+                Some(Ok(Err(error))) => index.is_some() || !self.has_lost_login(&error),
                 _ => true,
             });
             if !behind.is_empty() {
@@ -85,6 +86,16 @@ impl ClusterService {
         }
     }
 
+    /// Logs in to the live brokers, so that a caller who changes its own password can still ask them afterwards.
+    pub(super) async fn connect_for_confirmation(&self) -> Result<()> {
+        if let Source::Remote(admin) = &self.source {
+            let live = self.live_brokers(admin).await?;
+            // The confirmation reports a broker that does not answer.
+            join_all(live.values().map(|it| timeout(ANSWER_MAX, Box::pin(admin.ping(it))))).await;
+        }
+        Ok(())
+    }
+
     async fn live_brokers(&self, admin: &Admin) -> Result<BTreeMap<NodeId, HostPort>> {
         let view = match admin.refresh().await {
             Err(error) if self.has_lost_login(&error) => admin.known_view(),
@@ -94,7 +105,7 @@ impl ClusterService {
         Ok(live.map(|it| (it.node_id, it.endpoints.client.clone())).collect())
     }
 
-    /// Whether a broker refuses the login with which the change was made, because the change has replaced or deleted it.
+    /// Whether a broker refuses the login with which the change was made, as it does once the credential is gone.
     fn has_lost_login(&self, error: &Error) -> bool {
         matches!(self.source, Source::Remote(_))
             && error.code() == Some(ErrorCode::SaslAuthenticationFailed)

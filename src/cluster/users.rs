@@ -58,6 +58,9 @@ impl ClusterService {
         edit: UserEdit<'_>,
     ) -> Result<UserView> {
         let user = self.user(context, name).await?;
+        if matches!(edit, UserEdit::SetPassword(_)) {
+            self.connect_for_confirmation().await?;
+        }
         self.change_user(context, user, edit).await
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::create::{LinkPlan, NewLink, Reversed, invalid};
 use super::divergence::{Rejoining, cut_overs};
 use super::{Calls, refusal};
-use crate::acls::AclChange;
 use crate::broker::link::status::LinkStatus;
 use crate::client::ClusterView;
 use crate::controller::link::{ChangeLink, LinkChange};
@@ -234,11 +233,13 @@ impl ClusterService {
                 (request.copies, request.role_copies) = (copies, role_copies);
                 other.change_link(other_context, request).await?;
             }
-            let change = AclChange { acls, changed: false, review: Default::default() };
-            Box::pin(other.remove_acls(other_context, change)).await?;
+            Box::pin(other.delete_acls(other_context, &acls)).await?;
             // The mirrors refuse writes themselves, and a fence would outlast the next promotion.
             calls.set_fence(&topics, false).await?;
             self.delete_link(context, &name, false).await?;
+            if !acls.is_empty() {
+                other.confirm_revocation(other_context).await?;
+            }
         }
         Ok(plan)
     }

@@ -224,7 +224,7 @@ impl ClusterService {
 
     /// The union of all brokers' `super.users` and `allow.everyone.if.no.acl.found`. `None` if no broker has an
     /// authorizer, or the caller may not read broker configs.
-    pub(super) async fn widest_settings(&self, context: &RequestContext) -> Option<AclSettings> {
+    pub(crate) async fn widest_settings(&self, context: &RequestContext) -> Option<AclSettings> {
         let brokers = self.authorizer_settings(context).await.ok()?;
         brokers.into_values().flatten().flatten().reduce(|mut widest, settings| {
             widest.allow_if_no_acl |= settings.allow_if_no_acl;

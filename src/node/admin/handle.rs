@@ -86,6 +86,13 @@ where
             (RequestBody::new(&head.headers, body::read(body, body::BODY_SIZE_MAX).await?), grant)
         }
     };
+    // The body can take long to arrive.
+    match found.operation {
+        _ if head.method.is_safe() => {}
+        // These work without a quorum.
+        Operation::ProduceRecords | Operation::AlterLoggers | Operation::Logout => context.require_credential()?,
+        _ => Box::pin(front.service.require_current_credential(&context)).await?,
+    }
     let grant = match head.uri.path().starts_with("/v1/") && !found.operation.is_probe() && !is_login {
         true => Some(front.memory.reserve(&front.service, head.uri.path()).await?),
         false => None,

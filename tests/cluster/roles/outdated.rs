@@ -187,21 +187,61 @@ async fn an_administrator_changes_its_own_access_from_many_connections_at_once()
 #[tokio::test(flavor = "multi_thread")]
 async fn an_http_request_whose_user_is_deleted_before_its_body_arrives_changes_nothing() {
     let (site, _proxy) = site_with_ops(&[]).await;
-    let (port, body) = (site.cluster.admin_port(2), r#"{"name":"late"}"#);
-    let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", port)).unwrap());
-    let head = format!(
-        "POST /v1/topics HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nAuthorization: Basic {}\r\nConnection: close\r\n\
-         Content-Type: application/json\r\nContent-Length: {}\r\nExpect: 100-continue\r\n\r\n",
-        BASE64_STANDARD.encode(format!("ops:{PASSWORD}")),
-        body.len()
-    );
-    stream.get_mut().write_all(head.as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_line(&mut answer).unwrap();
-    assert_names(&answer, &["100 Continue"]);
+    let port = site.cluster.admin_port(2);
+    let requests = [
+        ("/v1/topics", r#"{"name":"late"}"#),
+        ("/v1/users", r#"{"name":"late","credential":{"password":"a long password"}}"#),
+        ("/v1/topics/t/records", r#"{"records":[{"value":"late"}]}"#),
+    ];
+    let begun = requests.map(|(path, body)| {
+        let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", port)).unwrap());
+        let head = format!(
+            "POST {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nAuthorization: Basic {}\r\nConnection: close\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\nExpect: 100-continue\r\n\r\n",
+            BASE64_STANDARD.encode(format!("ops:{PASSWORD}")),
+            body.len()
+        );
+        stream.get_mut().write_all(head.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_line(&mut answer).unwrap();
+        assert_names(&answer, &["100 Continue"]);
+        (stream, body)
+    });
     site.node(1).ok("user delete ops");
-    stream.get_mut().write_all(body.as_bytes()).unwrap();
-    stream.read_to_string(&mut answer).unwrap();
+    for (mut stream, body) in begun {
+        stream.get_mut().write_all(body.as_bytes()).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        assert_names(&answer, &["403 Forbidden", "the login has ended"]);
+    }
     assert_eq!(site.node(1).topics().await, ["t"]);
-    assert_names(&answer, &["403 Forbidden", "the login has ended"]);
+    assert_eq!(ask_controller(&site, "GET", "/v1/users/late").0, 404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_refuses_a_password_it_has_not_heard_of_confirms_nothing() {
+    let (site, mut proxy) = site_with_ops(&[]).await;
+    let admin = site.node(1);
+    let change_own = |old: &str, new: &str, code| {
+        let login =
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=ops";
+        std::fs::write(admin.directory.join("login"), format!("{login}\nsasl.password={old}\n"))
+            .unwrap();
+        std::fs::write(admin.directory.join("password"), new).unwrap();
+        let line = "user set-password ops --password-file password --command-config login";
+        admin.run(&format!("{line} --bootstrap {}", site.address(1)), code).1
+    };
+    change_own(PASSWORD, "the second password", 0);
+    proxy.shutdown().await;
+    assert_names(&change_own("the second password", "the third password", 1), &[UNCONFIRMED]);
+    assert_names(&change_own("the third password", "the third password", 1), &[UNCONFIRMED]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_acl_of_an_open_topic_needs_confirmation_at_each_attempt() {
+    let (site, mut proxy) = site_with_ops(&[("allow.everyone.if.no.acl.found", "true")]).await;
+    proxy.shutdown().await;
+    for _ in 0..2 {
+        site.node(1).refused("acl add --user a --operation Read --topic t", &[UNCONFIRMED]);
+    }
 }
