@@ -442,7 +442,7 @@ pub(crate) fn finds(regression: Regression, count: u64) -> bool {
         links: share(&OF_LINKS),
         tiers: share(&OF_TIERS),
         schemas: Share::None,
-        teams: Share::None,
+        teams: share(&[Regression::TrustOldAccess]),
     };
     for seed in (1..=count).filter(|it| has_subject(*it, subject)) {
         let Some(failure) = run(seed, extras, Some(regression), false).failure() else { continue };
