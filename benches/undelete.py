@@ -31,7 +31,7 @@ def measure(binary: str, shape: str, undeletes: bool) -> None:
         f"topic create t --partitions {partitions}",
         f"bench produce t --records {records} --record-size 1000",
     )
-    print(milliseconds(binary, "topic delete t"))
+    print(milliseconds(binary, "topic delete --yes t"))
     if undeletes:
         print(milliseconds(binary, "topic undelete t", "consume t --from earliest --count 1"))
 

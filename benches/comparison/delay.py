@@ -94,7 +94,7 @@ def catch_up(brokers: DistantBrokers, megabytes: int) -> float:
 def measure_delayed(brokers: DistantBrokers, name: str, args: argparse.Namespace) -> Figures:
     if copy := {"move": move, "catch-up": catch_up}.get(name):
         seconds = copy(brokers, args.megabytes)
-        brokers.ask(f"topic delete {name}")
+        brokers.ask(f"topic delete --yes {name}")
         return {"seconds": seconds, "mb_s": args.megabytes / seconds}
     start, before = time.monotonic(), brokers.relay_cpu_seconds()
     figures = measure(brokers, name, args.seconds, args.megabytes)

@@ -60,10 +60,10 @@ def fail_back(args: argparse.Namespace, root: Path) -> Figures:
         timed(primary, "topic create t --partitions 12")
         timed(standby, f"link create l --source {primary.bootstrap()}")
         timed(primary, f"{write} {args.megabytes * 1000}")
-        timed(standby, "link promote l")
+        timed(standby, "link promote l --producers-stopped")
         timed(primary, f"{write} 1000")
         timed(standby, f"{write} 1000")
-        seconds = timed(standby, "link reverse l --truncate") + timed(primary, "link promote l")
+        seconds = timed(standby, "link reverse l --truncate") + timed(primary, "link promote l --producers-stopped")
         copied = sum(copied_bytes(primary, it) for it in primary.voters)
         timed(primary, "link verify l")
         return {"seconds": seconds, "copied_mb": copied / 1e6}
@@ -72,7 +72,7 @@ def fail_back(args: argparse.Namespace, root: Path) -> Figures:
 def rollback(args: argparse.Namespace, root: Path) -> Figures:
     with distant_kafka(root, "4.4") as (source, distance), cluster(root, args.nodes) as kontiki:
         timed(kontiki, f"link create l --source {distance.address}")
-        timed(kontiki, "link promote l")
+        timed(kontiki, "link promote l --producers-stopped")
         target = Client(source.driver, {"bootstrap.servers": kontiki.bootstrap()})
         target("write", {"batch.size": 0, "linger.ms": 0}, name="w", topic="t", limit=BATCHES)
         source.driver("join", name="w")
@@ -89,7 +89,7 @@ def groups(args: argparse.Namespace, root: Path) -> Figures:
             source("commit", topic="t", group=f"g{number}")
         distance.round_trip = 0.07
         timed(kontiki, f"link create l --source {distance.address}")
-        seconds = timed(kontiki, "link promote l")
+        seconds = timed(kontiki, "link promote l --producers-stopped")
         assert kontiki.ask("link", "describe", "l")["group_count"] == GROUPS
         return {"seconds": seconds}
 

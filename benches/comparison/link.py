@@ -168,7 +168,7 @@ class Bench:
             self.link(kontiki, "wide", "wide")
             kontiki.ask("link", "describe", "wide", "--wait")
             start = time.monotonic()
-            report = kontiki.ask("link", verb, "wide")
+            report = kontiki.ask("link", verb, "wide", *(["--producers-stopped"] if verb == "promote" else []))
             seconds = time.monotonic() - start
         assert sum(it["state"] == "STOPPED" for it in report["partitions"]) == self.args.partitions
         return {"seconds": seconds}

@@ -65,6 +65,12 @@ groups:
         annotations:
           summary: "{{ $labels.job }} is unhealthy: {{ $labels.code }}"
           description: "`kontiki cluster status` gives the cause and the remedy."
+      - alert: KontikiDataLost
+        expr: max by (job, code) (kontiki_conditions{code="data-lost"}) > 0
+        labels: {severity: critical, code: data-lost}
+        annotations:
+          summary: "{{ $labels.job }} may have lost records or metadata"
+          description: "`kontiki cluster status` names the partitions and offsets. `kontiki cluster confirm-losses` ends this alert."
       - alert: KontikiCondition
         # An alert with the label `code` replaces this one while it fires.
         expr: >-

@@ -13,7 +13,7 @@ pub(super) use self::signals::Signals;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Output, Progress, count, escape, table, warn};
-use super::review::confirm;
+use super::review::confirm_loss;
 use super::session::Session;
 use super::utc::utc;
 use crate::backup::{self, BackupRequest, Location, Observer, Part, Selection, Summary};
@@ -104,7 +104,7 @@ struct RemoveArgs {
     /// Show the generation, but remove nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask on a terminal
+    /// Do not ask; a script needs this
     #[arg(long)]
     yes: bool,
     /// Output format
@@ -153,6 +153,7 @@ impl Observer for Bars {
 }
 
 pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
+    super::umask::close_to_others();
     let problems = match args.command {
         BackupCommand::Create(args) => return create(args).await,
         BackupCommand::Remove(args) => return remove(args).await,
@@ -226,8 +227,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let RemoveArgs { location, generation, dry_run, yes, output } = args;
     if !dry_run && !yes {
-        let question = format!("This removes generation {generation}. Type yes to go on: ");
-        confirm(&question, "nothing was removed")?;
+        confirm_loss(&format!("this removes generation {generation}"))?;
     }
     let removal = at(location, |it| backup::remove(it, generation, dry_run)).await?;
     let verb = if removal.removed { "removed" } else { "would remove" };

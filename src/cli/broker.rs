@@ -40,7 +40,7 @@ enum BrokerCommand {
         id: Option<i32>,
         #[command(flatten)]
         changes: ConfigChanges,
-        /// On a terminal, do not ask before a change that deletes records
+        /// Confirm a change that deletes records
         #[arg(long)]
         yes: bool,
     },

@@ -32,6 +32,13 @@ enum ClusterCommand {
     /// Even out racks, bytes, replicas and leaders over the brokers, with few moves
     #[command(after_help = "Examples:\n  kontiki cluster balance --dry-run\n  kontiki cluster balance --throttle 50000000 --wait\n  kontiki cluster balance --continuous on --throttle 50000000")]
     Balance(BalanceArgs),
+    /// Confirm the recorded losses of records and metadata, which ends the condition data-lost
+    #[command(after_help = "Examples:\n  kontiki cluster confirm-losses --dry-run\n  kontiki cluster confirm-losses")]
+    ConfirmLosses {
+        /// List the losses, and confirm none
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Follow a rolling upgrade, and finalize it
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
@@ -45,6 +52,14 @@ pub(super) async fn run(args: ClusterArgs) -> Result<(), Failure> {
         ClusterCommand::Clone(copy) => return clone::run(&args.connect, &copy).await,
         ClusterCommand::Balance(balance) => {
             return plan::balance(&Session::open(&args.connect).await?, balance).await;
+        }
+        ClusterCommand::ConfirmLosses { dry_run } => {
+            let Session { service, context, output } = &Session::open(&args.connect).await?;
+            let found = service.confirm_losses(context, dry_run).await?;
+            let verb = if dry_run { "would confirm" } else { "confirmed" };
+            let lines = String::from_iter(found.losses.iter().map(|it| format!("\n  {}", escape(it))));
+            let noun = if found.count == 1 { "loss" } else { "losses" };
+            return output.print(&found, || format!("{verb} {} {noun}{lines}", found.count));
         }
         ClusterCommand::Status => {}
     }

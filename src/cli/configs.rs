@@ -51,8 +51,8 @@ pub(super) async fn run(
         return output.print(&configs, || columns(&configs, shown));
     }
     let given = operations.len();
-    let change = async |dry_run| {
-        let mut update = service.alter_configs(context, resource.clone(), operations.clone(), dry_run).await?;
+    let change = async |intent| {
+        let mut update = service.alter_configs(context, resource.clone(), operations.clone(), intent).await?;
         let mut review = std::mem::take(&mut update.review);
         // The output of a dry run has the losses.
         review.findings.retain(|it| !(changes.dry_run && it.concern == Concern::Loss));

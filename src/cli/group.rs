@@ -131,11 +131,17 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
         }
         GroupCommand::Delete { names, dry_run } => {
             let deletion = service.delete_groups(context, names, dry_run).await?;
+            warn(&deletion.warnings);
+            deletion.undo.iter().for_each(|it| say_how_to_undo(it));
             let verb = if dry_run { "would delete" } else { "deleted" };
             output.print(&deletion, || format!("{verb} {}", escape(&deletion.names.join(", "))))
         }
         GroupCommand::ResetOffsets(args) => reset_offsets(&session, args).await,
     }
+}
+
+fn say_how_to_undo(command: &str) {
+    super::output::say(format_args!("to put the offsets back: {}", escape(command)));
 }
 
 async fn reset_offsets(session: &Session, args: ResetArgs) -> Result<(), Failure> {
@@ -149,6 +155,7 @@ async fn reset_offsets(session: &Session, args: ResetArgs) -> Result<(), Failure
     let request = ResetRequest { group: name, topics, partitions, to, dry_run };
     let reset = session.service.reset_offsets(&session.context, request).await?;
     warn(&reset.warnings);
+    reset.undo.iter().for_each(|it| say_how_to_undo(it));
     let heading = if dry_run { "new offset (dry run)" } else { "new offset" };
     let shown = [
         ("topic", "topic"),

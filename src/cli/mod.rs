@@ -41,6 +41,7 @@ mod tier;
 mod topic;
 mod trim;
 mod txn;
+mod umask;
 mod upgrade;
 mod user;
 mod utc;

@@ -6,12 +6,13 @@ use clap::{Args, Subcommand};
 
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::table;
+use super::output::{escape, table};
 use super::review::reviewed;
 use super::session::Session;
 use crate::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView, review_quotas};
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
+use crate::service::review::{Intent, names};
 
 /// Limit the bytes, request time, topic changes and connections of clients
 #[derive(Debug, Args)]
@@ -126,8 +127,17 @@ pub(super) async fn run(args: QuotaArgs) -> Result<(), Failure> {
         }
         QuotaCommand::Set { entity, quotas, dry_run, yes } => {
             let entity = entity.required()?;
-            let change = async |dry_run| {
-                let update = service.set_quotas(context, entity.clone(), &quotas, dry_run).await?;
+            let review = names::quota_entity(&entity);
+            if let Some(mistake) = review.mistake().filter(|_| !yes) {
+                return Err(Failure::usage(format!(
+                    "{}; pass --yes to set it anyway",
+                    escape(mistake)
+                )));
+            }
+            let change = async |intent: Intent| {
+                let update = service
+                    .set_quotas(context, entity.clone(), &quotas, intent.is_dry_run())
+                    .await?;
                 Ok((update, review_quotas(&entity, &quotas)))
             };
             let update = reviewed(dry_run, yes, change).await?;

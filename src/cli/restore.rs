@@ -39,6 +39,9 @@ pub(super) struct RestoreArgs {
     /// Restore what is readable of an incomplete or damaged generation, and name the rest
     #[arg(long)]
     partial: bool,
+    /// Restore records although the retention of their topic will delete them
+    #[arg(long)]
+    accept_loss: bool,
     /// Verify the backup, check the cluster and show the plan, but write nothing
     #[arg(long)]
     dry_run: bool,
@@ -56,6 +59,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
         configs,
         resume,
         partial,
+        accept_loss,
         ..
     } = args;
     let (location, selection) = (location.read()?, selection.into());
@@ -68,6 +72,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
         configs,
         resume,
         partial,
+        accepts_loss: accept_loss,
     };
     let Session { service, context, output } = &Session::open(&args.connect).await?;
     let signals = Signals::of(&request.location)?;

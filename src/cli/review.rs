@@ -1,11 +1,12 @@
-//! Shows the review of a change, and asks on a terminal if it needs confirmation. A script gets the warnings, and goes on.
+//! Shows the review of a change, and asks on a terminal if it needs confirmation. A script gets the warnings, and
+//! needs `--yes` for a loss.
 
 use std::io::{self, IsTerminal, Write};
 
 use super::error::Failure;
-use super::output::warn;
+use super::output::{escape, warn};
 use crate::client::Error;
-use crate::service::review::Review;
+use crate::service::review::{Intent, Review};
 
 const PROMPT: &str = "Type yes to go on: ";
 const UNCHANGED: &str = "nothing was changed";
@@ -14,40 +15,53 @@ fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks only on a terminal, and fails with `if_declined` unless the answer is yes.
-pub(super) fn confirm(prompt: &str, if_declined: &str) -> Result<(), Failure> {
-    if !is_interactive() {
-        return Ok(());
+fn unconfirmed(loss: &str) -> Failure {
+    Failure::usage(format!("{}; {UNCHANGED}; pass --yes to go on", escape(loss)))
+}
+
+/// Asks on a terminal whether to go on in spite of `loss`. Without a terminal, it fails.
+pub(super) fn confirm_loss(loss: &str) -> Result<(), Failure> {
+    match is_interactive() {
+        true => ask(&format!("{}. {PROMPT}", escape(loss))),
+        false => Err(unconfirmed(loss)),
     }
+}
+
+fn ask(prompt: &str) -> Result<(), Failure> {
     io::stderr().write_all(prompt.as_bytes())?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::refused(if_declined)),
+        _ => Err(Failure::refused(UNCHANGED)),
     }
 }
 
 /// Asks on a terminal whether to make a change whose findings have been shown.
 pub(super) fn confirm_change() -> Result<(), Failure> {
-    confirm(PROMPT, UNCHANGED)
+    if is_interactive() { ask(PROMPT) } else { Ok(()) }
 }
 
-/// Makes a change, and prints its review. `change` takes whether to make a dry run. On a terminal, one comes first, so
-/// that nobody confirms a change that the cluster refuses.
+/// Makes a change, and prints its review. On a terminal, a dry run comes first, so that nobody confirms a change that
+/// the cluster refuses.
 pub(super) async fn reviewed<T>(
     dry_run: bool,
     is_confirmed: bool,
-    change: impl AsyncFn(bool) -> Result<(T, Review), Error>,
+    change: impl AsyncFn(Intent) -> Result<(T, Review), Error>,
 ) -> Result<T, Failure> {
-    let may_ask = !dry_run && !is_confirmed && is_interactive();
-    let (result, review) = Box::pin(change(dry_run || may_ask)).await?;
-    warn(review.texts());
-    if !may_ask {
-        return Ok(result);
+    let (mut intent, mut is_shown) = (Intent::of(dry_run, is_confirmed), false);
+    if intent == Intent::Unconfirmed && is_interactive() {
+        let (_, review) = Box::pin(change(Intent::DryRun)).await?;
+        warn(review.texts());
+        is_shown = true;
+        if review.needs_confirmation() {
+            ask(PROMPT)?;
+            intent = Intent::Confirmed;
+        }
     }
-    if review.needs_confirmation() {
-        confirm_change()?;
-    }
-    Ok(Box::pin(change(false)).await?.0)
+    let (result, review) = Box::pin(change(intent)).await?;
+    let loss = intent.obstacle(&review);
+    // The other warnings may say how to undo a change that was not made.
+    warn(review.texts().into_iter().filter(|_| !is_shown && loss.is_none()));
+    loss.map_or(Ok(result), |it| Err(unconfirmed(it)))
 }

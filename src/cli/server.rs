@@ -111,6 +111,7 @@ fn long_help() -> String {
 
 pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
     let refused = |error: node::Error| Failure::refused(error.to_string());
+    super::umask::close_to_others();
     let runner = node::Runner::new().map_err(refused)?;
     if args.exit_with_parent {
         lifeline::hold();

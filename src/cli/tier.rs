@@ -11,7 +11,7 @@ use super::backup::{BucketArgs, Place, place};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{count, escape, or_unknown, table};
-use super::review::confirm;
+use super::review::confirm_loss;
 use super::session::Session;
 use super::utc::utc;
 use crate::backup;
@@ -83,7 +83,7 @@ struct PurgeArgs {
     /// Check and count the objects of the cluster, but delete nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask on a terminal
+    /// Do not ask; a script needs this
     #[arg(long)]
     yes: bool,
 }
@@ -91,9 +91,7 @@ struct PurgeArgs {
 async fn purge(args: PurgeArgs, connect: &Connect) -> Result<(), Failure> {
     let ask = |what: String| match args.yes {
         true => Ok(()),
-        false => {
-            confirm(&format!("This deletes {what}. Type yes to go on: "), "nothing was deleted")
-        }
+        false => confirm_loss(&format!("this deletes {what}")),
     };
     if let Some(id) = args.topic_id {
         let Session { service, context, output } = &Session::open(connect).await?;

@@ -75,7 +75,7 @@ enum TopicCommand {
         /// Remove the records now, so that the deletion cannot be undone
         #[arg(long)]
         permanent: bool,
-        /// On a terminal, do not ask before deleting a topic that is in use or internal
+        /// Confirm deleting a topic that is in use or internal
         #[arg(long)]
         yes: bool,
     },
@@ -170,7 +170,7 @@ struct ConfigArgs {
     name: String,
     #[command(flatten)]
     changes: ConfigChanges,
-    /// On a terminal, do not ask before a change that deletes records
+    /// Confirm a change that deletes records
     #[arg(long)]
     yes: bool,
 }
@@ -272,11 +272,7 @@ async fn delete(
     is_confirmed: bool,
 ) -> Result<(), Failure> {
     let Session { service, context, .. } = session;
-    let change = async |dry_run| {
-        let request = DeleteRequest { dry_run, ..request.clone() };
-        let (deletion, plans) = service.review_and_delete_topics(context, request).await?;
-        Ok((deletion, plans.into_iter().map(|it| it.review).collect()))
-    };
+    let change = async |intent| service.review_and_delete_topics(context, request.clone(), intent).await;
     let deletion = reviewed(request.dry_run, is_confirmed, change).await?;
     let verb = if request.dry_run { "would delete" } else { "deleted" };
     deleted::say_how_to_undo(&deletion);

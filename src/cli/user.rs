@@ -50,7 +50,7 @@ enum UserCommand {
         #[command(flatten)]
         credential: CredentialArgs,
     },
-    /// Delete a user's credentials and close its connections; its ACLs, roles, quotas and tokens stay
+    /// Delete a user with its tokens and its places in roles, and close its connections; its ACLs and quotas stay
     #[command(after_help = "Example:\n  kontiki user delete alice")]
     Delete {
         /// User name
@@ -58,6 +58,9 @@ enum UserCommand {
         /// Delete only the credential for SCRAM-SHA-256 or SCRAM-SHA-512
         #[arg(long, value_parser = parse_mechanism)]
         mechanism: Option<ScramMechanism>,
+        /// Leave the name in its roles, for a user that is created again
+        #[arg(long)]
+        keep_roles: bool,
         /// Confirm deleting the credential that this command logs in with
         #[arg(long)]
         yes: bool,
@@ -100,9 +103,7 @@ fn parse_mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
 }
 
 fn parse_new_name(text: &str) -> Result<String, String> {
-    names::new_user(text)
-        .first(&[Concern::Malformed])
-        .map_or(Ok(text.to_owned()), |it| Err(it.to_owned()))
+    names::new_user(text).mistake().map_or(Ok(text.to_owned()), |it| Err(it.to_owned()))
 }
 
 pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
@@ -135,10 +136,10 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             warn(&user.warnings);
             output.print(&user, || format!("changed the password of user {}", escape(&name)))
         }
-        UserCommand::Delete { name, mechanism, yes, dry_run } => {
+        UserCommand::Delete { name, mechanism, keep_roles, yes, dry_run } => {
             let login = security.scram_login();
             let review = Review::from_iter(
-                service.review_user_deletion(context, &[&name], mechanism, login).await,
+                service.review_user_deletion(context, &[&name], mechanism, login, keep_roles).await,
             );
             if let Some(risk) = review.first(&[Concern::Lockout]).filter(|_| !yes && !dry_run) {
                 return Err(Failure::usage(format!(
@@ -150,7 +151,9 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
                 true => {
                     (service.check_user_deletion(context, &name, mechanism).await?, "would delete")
                 }
-                false => (service.delete_user(context, &name, mechanism).await?, "deleted"),
+                false => {
+                    (service.delete_user(context, &name, mechanism, keep_roles).await?, "deleted")
+                }
             };
             user.warnings.splice(..0, review.texts());
             warn(&user.warnings);

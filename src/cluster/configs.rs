@@ -8,7 +8,7 @@ use super::{ClusterService, Result, refused};
 use crate::controller::ConfigOperation;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
-use crate::service::review::Review;
+use crate::service::review::{Intent, Review};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::units::{with_unit, without_unit};
 use crate::types::{ConfigResource, settings};
@@ -79,8 +79,9 @@ impl ClusterService {
         context: &RequestContext,
         resource: ConfigResource,
         operations: Vec<(String, ConfigOperation)>,
-        dry_run: bool,
+        intent: Intent,
     ) -> Result<ConfigUpdate> {
+        let dry_run = intent.is_dry_run();
         let admin =
             self.admin_for(context, AclOperation::AlterConfigs, Resource::from(&resource)).await?;
         let name = match &resource {
@@ -92,8 +93,9 @@ impl ClusterService {
         };
         let review = Box::pin(self.review_configs(context, &resource, &operations, dry_run));
         let ConfigPlan { operations, mut changes, review } = review.await?;
-        let changed = if dry_run { 0 } else { operations.len() };
-        admin.alter_configs(resource, operations, dry_run).await?;
+        let only_checks = intent.only_checks(&review);
+        let changed = if only_checks { 0 } else { operations.len() };
+        admin.alter_configs(resource, operations, only_checks).await?;
         changes.retain(|_| dry_run);
         Ok(ConfigUpdate { name, changed, warnings: review.texts(), changes, review })
     }

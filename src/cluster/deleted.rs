@@ -18,7 +18,7 @@ use crate::protocol::ErrorCode;
 use crate::service::RequestContext;
 use crate::service::deleted_topics::{DeletedTopics, ListDeletedTopics, MeasureDeletedTopics};
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
-use crate::service::review::{Concern, Review};
+use crate::service::review::{Concern, Intent, Review};
 use crate::types::text::count;
 use crate::types::{TimestampMs, TopicId};
 
@@ -71,7 +71,6 @@ pub struct UndeleteRequest {
     pub name: Option<String>,
     /// Deletes the topic that has the name now.
     pub replace: bool,
-    pub dry_run: bool,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -190,6 +189,7 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         request: &UndeleteRequest,
+        intent: Intent,
     ) -> Result<(Vec<Undeleted>, Review)> {
         self.require_current(context).await?;
         let list = self.list_deleted_topics(context).await?;
@@ -214,7 +214,7 @@ impl ClusterService {
                 topic_id: topic.topic_id.clone(),
                 partition_count: topic.partition_count,
                 replaced_topic_id: present.map(|it| it.topic_id.to_string()),
-                undeleted: !request.dry_run,
+                undeleted: false,
             });
             requests.push(UndeleteTopic {
                 topic_id: topic.id,
@@ -236,8 +236,9 @@ impl ClusterService {
         let reused = Vec::from_iter(reused.map(|it| it.name.as_str()));
         let unchecked = Box::pin(self.check_unassigned(context, &reused)).await?;
         review.add(Concern::Disruption, unchecked);
-        if !request.dry_run {
+        if !intent.only_checks(&review) {
             self.submit_each(context, &requests).await?;
+            results.iter_mut().for_each(|it| it.undeleted = true);
         }
         Ok((results, review))
     }
@@ -315,13 +316,17 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         selection: &Selection,
-        dry_run: bool,
+        intent: Intent,
     ) -> Result<(Vec<DeletedTopic>, Review)> {
         self.require_current(context).await?;
         let list = self.list_deleted_topics(context).await?;
         let mut topics = Vec::from_iter(list.select(selection)?.into_iter().cloned());
         self.add_deleted_sizes(&mut topics).await;
-        for is_dry_run in [true].into_iter().chain((!dry_run).then_some(false)) {
+        let (mut review, purged) = (Review::default(), count(topics.len(), "deleted topic"));
+        let loss = format!("a purge cannot be undone; it removes the records of {purged}");
+        review.add(Concern::Loss, (!topics.is_empty()).then_some(loss));
+        for is_dry_run in [true].into_iter().chain((!intent.only_checks(&review)).then_some(false))
+        {
             let requests = topics.iter().map(|it| PurgeTopic {
                 topic_id: it.id,
                 former_name: it.name.clone(),
@@ -329,11 +334,6 @@ impl ClusterService {
             });
             self.submit_each(context, &Vec::from_iter(requests)).await?;
         }
-        let (mut review, purged) = (Review::default(), count(topics.len(), "deleted topic"));
-        review.add(
-            Concern::Loss,
-            [format!("a purge cannot be undone; it removes the records of {purged}")],
-        );
         Ok((topics, review))
     }
 

@@ -6,12 +6,12 @@ use futures_util::future::join;
 use serde::Serialize;
 
 use super::preflight::after_deleting;
-use super::review::DeletionPlan;
 use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
 use crate::controller::deleted::is_kept;
 use crate::protocol::ErrorCode;
 use crate::service::RequestContext;
+use crate::service::review::{Intent, Review};
 use crate::types::{TimestampMs, TopicId};
 
 #[derive(Debug, Clone)]
@@ -49,16 +49,27 @@ impl ClusterService {
         self.delete_checked(context, &request, checked).await
     }
 
-    /// As [`ClusterService::delete_topics`]. Also returns the review of the topics as they were before.
+    /// As [`ClusterService::delete_topics`]. `intent` replaces the request's `dry_run`. Also returns the review of the
+    /// topics as they were before.
     pub async fn review_and_delete_topics(
         &self,
         context: &RequestContext,
         request: DeleteRequest,
-    ) -> Result<(TopicDeletion, Vec<DeletionPlan>)> {
+        intent: Intent,
+    ) -> Result<(TopicDeletion, Review)> {
+        let request = DeleteRequest { dry_run: intent.is_dry_run(), ..request };
         // Each read of the metadata waits for news of a dead broker, so they run side by side.
         let review = Box::pin(self.review_deletion(context, &request.names));
         let (plans, checked) = join(review, self.check_deletions(context, request.clone())).await;
-        Ok((self.delete_checked(context, &request, checked?).await?, plans))
+        let (checked, review) =
+            (checked?, Review::from_iter(plans.into_iter().map(|it| it.review)));
+        let deletion = match intent.obstacle(&review) {
+            None => self.delete_checked(context, &request, checked).await?,
+            Some(_) => {
+                self.delete_topics(context, DeleteRequest { dry_run: true, ..request }).await?
+            }
+        };
+        Ok((deletion, review))
     }
 
     /// Returns what the request would delete, with the topics' ids.

@@ -2,6 +2,7 @@
 
 mod not_ready;
 mod reset;
+mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::{ClusterService, Result, refused};
 use crate::broker::usage::backlog::Backlog;
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, ClusterView, OffsetQuery};
-use crate::coordinator::group::positions::{lag_behind, total_lag};
+use crate::coordinator::group::positions::{known_lag, total_lag};
+use crate::metadata::former_offsets::FormerOffsets;
 use crate::protocol::ErrorCode;
 use crate::service::hidden_offsets::CountHiddenOffsets;
 use crate::service::usage::lag::ReportLag;
@@ -107,6 +109,11 @@ pub struct PartitionLag {
 pub struct GroupDeletion {
     pub names: Vec<String>,
     deleted: bool,
+    /// For each deleted consumer group with offsets, the shell command that puts them back.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undo: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl ClusterService {
@@ -201,7 +208,7 @@ impl ClusterService {
         let offsets = Vec::from_iter(consumed.into_iter().map(|id| {
             let (offset, end) = (committed.get(&id).copied(), ends.get(&id).copied());
             let (position, backlog) = reported.get(&id).copied().unzip();
-            let lag = end.zip(position).map(|(end, position)| lag_behind(end, position));
+            let lag = end.zip(position).and_then(|(end, position)| known_lag(end, position));
             let backlog = backlog.flatten();
             PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag, backlog }
         }));
@@ -209,6 +216,14 @@ impl ClusterService {
         // that, so it has no lag there. To them, a negative offset means "no offset".
         let counted = offsets.iter().filter(|it| is_share || it.offset >= Some(0));
         let lag = total_lag(counted.map(|it| it.lag)).filter(|_| omitted_offsets == 0);
+        let beyond =
+            offsets.iter().find(|it| it.lag.is_none() && it.end.is_some() && it.offset > it.end);
+        let beyond = beyond.map(|it| {
+            format!(
+                "the offset in {}-{} is beyond its end, so the group will skip records; reset it",
+                it.topic, it.partition
+            )
+        });
         let members = group.members.into_iter().map(|member| Member {
             id: member.id,
             instance: member.instance_id,
@@ -227,7 +242,7 @@ impl ClusterService {
             omitted_offsets,
             lag,
             backlog: lags.total(name).1,
-            unknown: lags.gap_of(name),
+            unknown: lags.gap_of(name).or(beyond),
         })
     }
 
@@ -238,14 +253,25 @@ impl ClusterService {
         names: Vec<String>,
         dry_run: bool,
     ) -> Result<GroupDeletion> {
+        let (mut undo, mut warnings) = (Vec::new(), Vec::new());
         for (deleted, name) in names.iter().enumerate() {
             let admin =
                 self.admin_for(context, AclOperation::Delete, Resource::Group(name)).await?;
+            // If this fails, so does the deletion, or it is a share group, which no reset can bring back.
+            let committed = admin.group_offsets(name).await.unwrap_or_default().into_iter();
+            let committed = committed.filter(|(id, offset)| {
+                *offset >= 0 && self.may_describe(context, Resource::Topic(&id.topic))
+            });
+            let offsets = Vec::from_iter(
+                committed.map(|(id, offset)| (id.topic.to_string(), id.partition, offset)),
+            );
             if !dry_run {
                 admin
                     .delete_group(name)
                     .await
                     .map_err(|error| after_deleting(error, &names, deleted))?;
+                let former = FormerOffsets { group: name.clone(), is_deletion: true, offsets };
+                undo.extend(self.keep_former_offsets(context, former, &mut warnings).await);
                 continue;
             }
             self.check_access(context, AclOperation::Delete, Resource::Group(name)).await?;
@@ -255,8 +281,14 @@ impl ClusterService {
                 let message = format!("group {name:?} has {members}; stop its consumers first");
                 return Err(refused(ErrorCode::NonEmptyGroup, message));
             }
+            warnings.extend((!offsets.is_empty()).then(|| {
+                format!(
+                    "group {name:?} loses {}; its consumers then start at auto.offset.reset",
+                    count(offsets.len(), "offset")
+                )
+            }));
         }
-        Ok(GroupDeletion { names, deleted: !dry_run })
+        Ok(GroupDeletion { names, deleted: !dry_run, undo, warnings })
     }
 }
 

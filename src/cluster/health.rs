@@ -104,7 +104,10 @@ impl ClusterService {
         }
         if stale.is_some() {
             brokers.iter_mut().for_each(BrokerSummary::mark_stale);
-            of_quorum.push(Box::pin(quorum::voters_to_start(&status)).await);
+            // A node that knows the cause has named it.
+            if !found.iter().any(|it| it.kind.is(&kinds::NO_CONTROLLER)) {
+                of_quorum.push(Box::pin(quorum::voters_to_start(&status)).await);
+            }
             of_quorum.push("the state of brokers and partitions is unknown".to_owned());
             found.retain(|it| !is_of_a_call(&it.kind));
         } else {
@@ -112,6 +115,7 @@ impl ClusterService {
         }
         found.extend(of_quorum.into_iter().map(|it| Observation::new(&kinds::NO_CONTROLLER, it)));
         found.extend(observe_nodes(&view, &unresponsive));
+        found.extend(crate::conditions::metadata::observe_voter_count(&status));
         let conditions = Condition::list(without_repeated_voters(without_repeated_silence(found)));
         let messages = |severity| {
             let chosen = conditions.iter().filter(|it| it.severity == severity);

@@ -31,6 +31,7 @@ pub mod health;
 pub mod links;
 pub mod log_dirs;
 pub mod logins;
+pub mod losses;
 pub mod metadata_views;
 pub mod move_progress;
 pub mod moves;

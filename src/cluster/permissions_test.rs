@@ -87,7 +87,16 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
     denied("GROUP", without(AclOperation::Read).reset_offsets(context, request)).await;
     denied("TRANSACTIONAL_ID", without(AclOperation::Write).abort_transaction(context, "x")).await;
     let (service, topic) = (without(AclOperation::AlterConfigs), ConfigResource::Topic("t".into()));
-    denied("TOPIC", service.alter_configs(context, topic, vec![], dry_run)).await;
+    denied(
+        "TOPIC",
+        service.alter_configs(
+            context,
+            topic,
+            vec![],
+            crate::service::review::Intent::of(dry_run, true),
+        ),
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -188,6 +188,9 @@ impl ClusterService {
             effect => effect?,
         };
         let review = Box::pin(self.review_role(context, request, &effect)).await?;
+        if let Some(mistake) = review.mistake() {
+            return Err(crate::refused(crate::protocol::ErrorCode::InvalidRequest, mistake));
+        }
         let (name, warnings) = (request.name.clone(), review.texts());
         Ok(RoleUpdate { name, changed: false, effect, warnings, review })
     }

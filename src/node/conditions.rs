@@ -15,7 +15,8 @@ use prometheus_client::encoding::DescriptorEncoder;
 use tokio::time::sleep;
 
 use crate::cluster::conditions::metadata::{
-    fingerprints, observe_authorizers, observe_nodes, unresponsive, without_repeated_voters,
+    fingerprints, observe_authorizers, observe_nodes, observe_voter_count, unresponsive,
+    without_repeated_voters,
 };
 use crate::cluster::conditions::{Condition, Severity};
 use crate::quorum::Quorum;
@@ -83,6 +84,7 @@ impl Raised {
                 found.extend_from_slice(observed);
                 let view = service.broker_metadata(&context).into();
                 found.extend(observe_nodes(&view, &unresponsive(&view, &status, 0)));
+                found.extend(observe_voter_count(&status));
                 found.extend(observe_authorizers(fingerprints(&image)));
                 if status.voters.iter().any(|it| it.lag != Some(0)) {
                     let of_voters = monitor.observe_voters().await.into_iter();

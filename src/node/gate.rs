@@ -39,8 +39,11 @@ impl Gates {
         Self { routes, audit, refusals: Counter::default() }
     }
 
-    /// The admission check for other nodes on listener `name`. `None` if the listener does not authenticate.
+    /// The admission check for other nodes on listener `name`. `None` if it admits every caller.
     pub(super) fn of(&self, name: &ListenerName) -> Option<Arc<dyn PeerGate>> {
+        if self.routes.security.closed.contains(name) {
+            return Some(Arc::new(Closed(self.refusals.clone())));
+        }
         let listener = self.routes.security.listeners.get(name)?.clone();
         let (own_user, warnings) = Default::default();
         Some(Arc::new(Gate { shared: self.clone(), listener, own_user, warnings }))
@@ -52,6 +55,29 @@ impl Gates {
         let help = "1 if a listener takes unauthenticated callers for nodes";
         let is_open = i64::from(self.routes.security.is_open);
         registry.register("kontiki_peer_listener_unauthenticated", help, ConstGauge::new(is_open));
+    }
+}
+
+/// Tells `applicant` why it is refused, and fails.
+async fn turn_away(applicant: Applicant<'_>, reason: String) -> io::Result<()> {
+    // Closing with an unread frame would reset the connection and discard the reason.
+    timeout(LOGIN_TIMEOUT, applicant.reader.read_frame()).await??;
+    Err(refuse(applicant.writer, WireError::Failed(reason)).await)
+}
+
+/// The gate of a listener that admits no node. It counts its refusals.
+struct Closed(Counter);
+
+impl PeerGate for Closed {
+    fn check<'a>(&'a self, applicant: Applicant<'a>) -> BoxFuture<'a, io::Result<()>> {
+        self.0.inc();
+        let reason = "that node admits no other node, because it has an authorizer and cannot authenticate nodes; \
+                      see docs/securing-a-cluster.md";
+        Box::pin(turn_away(applicant, reason.to_owned()))
+    }
+
+    fn is_node<'a>(&'a self, _: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
     }
 }
 
@@ -74,9 +100,7 @@ impl PeerGate for Gate {
                 return Ok(());
             };
             self.report(&applicant, &refusal);
-            // Closing with an unread frame would reset the connection and discard the reason.
-            timeout(LOGIN_TIMEOUT, applicant.reader.read_frame()).await??;
-            Err(refuse(applicant.writer, WireError::Failed(refusal.reason)).await)
+            turn_away(applicant, refusal.reason).await
         })
     }
 

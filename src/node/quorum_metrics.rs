@@ -5,6 +5,7 @@ use std::fmt;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::controller_metrics;
@@ -37,6 +38,14 @@ impl Collector for QuorumMetrics {
             let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
+        let losses = ConstCounter::new(self.0.image().loss_count());
+        let help = "Unclean elections, and other losses of records or metadata, in the life of the cluster";
+        losses.encode(encoder.encode_descriptor(
+            "kontiki_losses",
+            help,
+            None,
+            losses.metric_type(),
+        )?)?;
         // A node that replaces its disk is briefly a member twice.
         let members = status.learners.iter().chain(&status.voters).filter(|_| is_active);
         let lags: BTreeMap<_, _> = members.filter_map(|it| Some((it.node_id.0, it.lag?))).collect();

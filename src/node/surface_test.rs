@@ -111,7 +111,10 @@ const TABLE: &[(&str, Standing)] = &[
         "UpdateFeatures, POST /v1/cluster/upgrade",
         Excused("it needs an older release; `make upgrade-test` runs it under load"),
     ),
-    ("PATCH /v1/loggers, PushTelemetry", Excused("it changes only what a node reports")),
+    (
+        "PATCH /v1/loggers, PushTelemetry, DELETE /v1/losses",
+        Excused("it changes only what a node reports"),
+    ),
     ("AlterClientQuotas, PATCH /v1/quotas, DELETE /v1/quotas", Excused("it only delays clients")),
     (
         "POST /v1/protections, DELETE /v1/protections",

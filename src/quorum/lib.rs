@@ -354,6 +354,14 @@ impl Quorum {
         self.inner.gate.state().first_obstacle().map(|it| it.to_string())
     }
 
+    /// Why this starting node finds that no controller can be elected, such as wiped voters.
+    pub fn election_obstacle(&self) -> Option<String> {
+        match self.inner.gate.state().obstacle {
+            Some(admission::gate::Obstacle::NoController(reason)) if self.status().leader_id.is_none() => Some(reason),
+            _ => None,
+        }
+    }
+
     /// A control connection of that node opened.
     pub fn on_peer_connected(&self, node: NodeHello) {
         self.inner.contacts.on_connected(&node);

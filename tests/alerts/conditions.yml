@@ -21,6 +21,7 @@ tests:
       - {series: 'kontiki_tls_certificate_expiry_timestamp_seconds{job="k"}', values: 18000x20}
       - {series: 'kontiki_tls_reload_failing{job="k"}', values: 1x20}
       - {series: 'kontiki_oauth_jwks_keys{job="k"}', values: 0x20}
+      - {series: 'kontiki_conditions{job="k",instance="1",code="data-lost",severity="warning"}', values: _x10 1x10}
       - {series: 'kontiki_audit_dropped_events_total{job="k"}', values: 0x10 3x10}
     promql_expr_test:
       - expr: *fired
@@ -28,6 +29,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="KontikiCondition"}', value: 1}
           - {labels: '{alertname="KontikiConditionError"}', value: 1}
+          - {labels: '{alertname="KontikiDataLost"}', value: 1}
           - {labels: '{alertname="KontikiCertificateExpiring"}', value: 1}
           - {labels: '{alertname="KontikiTlsReloadFailing"}', value: 1}
           - {labels: '{alertname="KontikiOAuthKeysMissing"}', value: 1}

@@ -77,7 +77,7 @@ def scenario(nodes, source):
     kontiki("topic create moved --partitions 1", on=source)
     kontiki("topic create dropped --partitions 1", on=source)
     kontiki(f"link create old --source {source.client[1]}")
-    kontiki("link promote old --topic moved")
+    kontiki("link promote old --producers-stopped --topic moved")
     start_prometheus(nodes)
     wait("Prometheus has all nodes and the lag", lambda: len(query("up == 1")) == 3 and query("kontiki_group_lag"))
     assert not alerts(state="firing|pending"), alerts(state="firing|pending")

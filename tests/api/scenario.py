@@ -145,8 +145,9 @@ def scale(cluster):
 def links(cluster):
     """A drill, a promotion and a rollback, with the long steps as tasks."""
 
-    def task(step):
-        started = cluster.call(1, "start_link_task", "old", body=model("LinkTaskRequest", step=model("LinkStep", value=step)))
+    def task(step, **more):
+        body = model("LinkTaskRequest", step=model("LinkStep", value=step), **more)
+        started = cluster.call(1, "start_link_task", "old", body=body)
         wait(f"{step} has ended", lambda: cluster.call(1, "link_task", "old", started.id).done)
         ended = cluster.call(1, "link_task", "old", started.id)
         assert ended.error is None, ended
@@ -166,7 +167,7 @@ def links(cluster):
         write(cluster)
         view = cluster.call(1, "resync_mirrors", "old", body=model("Resync", topics=["link*"], truncate=True))
         assert "truncated by 1 offset" in view.warnings[0], view
-        assert [it.cut_over_offset for it in task("promote").promotion.partitions] == [1]
+        assert [it.cut_over_offset for it in task("promote", producers_stopped=True).promotion.partitions] == [1]
         write(cluster)
         assert task("rollback").progress == 1
         assert cluster.call(1, "unfence_source", "old", body=model("MirrorTopics")).topics == []

@@ -23,6 +23,7 @@ pub(crate) async fn start_with(is_open: &str, adjust: impl Fn(i32, &mut Node)) -
         (OPEN, is_open),
         ("listener.security.protocol.map", "SASL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"),
         ("inter.broker.listener.name", "SASL"),
+        ("controller.listener.names", "CONTROLLER"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
         ("sasl.mechanism.controller.protocol", "PLAIN"),
@@ -92,9 +93,13 @@ async fn commands_need_only_the_acls_that_kafkas_tools_need() {
         .map(|(name, node)| User::new(&cluster, name, node));
     admin.run("topic create orders2", 0, "");
     for topic in ["orders", "orders2"] {
-        for verb in
-            ["produce", "consume", "topic describe", "topic create", "topic delete --if-exists"]
-        {
+        for verb in [
+            "produce",
+            "consume",
+            "topic describe",
+            "topic create",
+            "topic delete --yes --if-exists",
+        ] {
             alice.run(&format!("{verb} {topic}"), 1, "TOPIC_AUTHORIZATION_FAILED");
         }
     }
@@ -124,7 +129,7 @@ async fn commands_need_only_the_acls_that_kafkas_tools_need() {
     }
     admin.run("acl add --user bob --operation delete --topic orders --group billing", 0, "added 2");
     bob.run("group delete billing", 0, "deleted");
-    bob.run("topic delete orders", 0, "deleted");
+    bob.run("topic delete --yes orders", 0, "deleted");
     cluster.finish();
 }
 

@@ -110,7 +110,7 @@ async fn commands_do_with_the_partitions_that_are_there() {
         let (code, said) =
             ask(&["topic", "create", topic, "--config", &format!("cleanup.policy={policy}")]);
         assert_eq!(code, 0, "{said}");
-        let (code, said) = ask(&["log", "import", dir, "--topic", topic, "--dry-run"]);
+        let (code, said) = ask(&["log", "import", dir, "--topic", topic, "--dry-run", "--accept-loss"]);
         assert_eq!(code, expected, "{said}");
     }
 

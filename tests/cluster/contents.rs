@@ -157,7 +157,7 @@ async fn values_take_units_and_slips_get_a_warning() {
         ("topic config t", "retention.ms 172800000 topic 2d"),
         ("topic config t", "min.insync.replicas 2 default"),
         ("topic config t --set min.insync.replicas=5 --dry-run", "exceeds the topic's 3 replicas"),
-        ("topic config t --set retention.ms=1GB", "a duration such as"),
+        ("topic config --yes t --set retention.ms=1GB", "a duration such as"),
         ("quota set --user a producer_byte_rate=1MB", "1000000 (1MB/s)"),
     ] {
         prints(&cluster, line, &[printed]).await;
@@ -172,7 +172,13 @@ async fn values_take_units_and_slips_get_a_warning() {
         ("PATCH", "topics/t", configs("retention.bytes", "7d"), 400, "INVALID_CONFIG"),
         ("PATCH", "groups/g", configs("consumer.session.timeout.ms", "50s"), 204, ""),
         ("PATCH", "brokers", configs("log.retention.ms", "3d"), 204, ""),
-        ("PATCH", "brokers?warnings=true", configs("log.retention.ms", "3"), 200, "add a unit"),
+        (
+            "PATCH",
+            "brokers?warnings=true&force=true",
+            configs("log.retention.ms", "3"),
+            200,
+            "add a unit",
+        ),
         ("PATCH", "quotas", quota(json!("2MiB/s")), 200, "2097152"),
         ("PATCH", "quotas", quota(json!(2)), 200, "add a unit"),
         ("PUT", "cluster/balancer", json!({ "enabled": true, "throttle": "5MB" }), 200, "5000000"),

@@ -163,7 +163,12 @@ async fn records_are_produced_browsed_and_tailed() {
             first
         );
     }
-    ok(&cluster, "PATCH /v1/topics/t", json!({ "configs": { "cleanup.policy": "compact" } })).await;
+    ok(
+        &cluster,
+        "PATCH /v1/topics/t?force=true",
+        json!({ "configs": { "cleanup.policy": "compact" } }),
+    )
+    .await;
     refused(
         &cluster,
         "POST /v1/topics/t/trim?dry_run=true",
@@ -219,7 +224,7 @@ async fn groups_and_transactions_are_listed_and_changed() {
             ok(&cluster, &format!("POST /v1/transactions/x/abort{query}"), Value::Null).await;
         assert_eq!(done["aborted"], aborted);
     }
-    for (query, values) in [("", json!(["open"])), ("?read_committed=true", json!([]))] {
+    for (query, values) in [("?read_committed=false", json!(["open"])), ("", json!([]))] {
         let page = get(&cluster, &format!("/v1/topics/t/records{query}")).await;
         assert_eq!((column(&page["records"], "value"), &page["at_end"]), (values, &json!(true)));
     }
@@ -305,8 +310,12 @@ async fn a_move_is_planned_carried_out_and_found_in_the_metadata_log() {
     );
     assert_eq!(get(&cluster, "/v1/topics/t/partitions?broker=3").await["total"], 0);
     ok(&cluster, MOVE, json!({ "replicas": [3, 2] })).await;
-    ok(&cluster, "PATCH /v1/brokers", json!({ "configs": { "log.retention.ms": "86400000" } }))
-        .await;
+    ok(
+        &cluster,
+        "PATCH /v1/brokers?force=true",
+        json!({ "configs": { "log.retention.ms": "86400000" } }),
+    )
+    .await;
     let bootstrap = cluster.bootstrap().join(",");
     let cli = |arguments: &[&str]| {
         run(&[&["metadata"], arguments, &["--bootstrap", &bootstrap]].concat()).1

@@ -32,6 +32,7 @@ mod commands;
 mod consume;
 mod contents;
 mod control;
+mod defaults;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
 mod dev;

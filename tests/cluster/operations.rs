@@ -177,14 +177,15 @@ async fn a_decommission_does_not_shrink_the_quorum_until_its_silent_learner_is_f
     cluster.kill(leaving);
     let line = format!("broker decommission {leaving}");
     wait_for(&cluster, &line, |it| it["operation_id"].is_u64()).await;
-    command(&cluster, "topic delete only");
+    command(&cluster, "topic delete --yes only");
     let kept = wait_for(&cluster, "topic list --deleted", |it| it[0]["name"] == "only").await;
     let id = kept[0]["topic_id"].as_str().unwrap();
     let remedy = format!("`kontiki topic purge --id {id}`");
     wait_for(&cluster, "operation list", |it| it.to_string().contains(&remedy)).await;
     cluster.pause(learner);
-    let deleted =
-        cluster.http(staying, "DELETE", &format!("/v1/deleted-topics/{id}"), None).unwrap();
+    let deleted = cluster
+        .http(staying, "DELETE", &format!("/v1/deleted-topics/{id}?force=true"), None)
+        .unwrap();
     assert!(deleted.status < 300, "{}", deleted.body);
     let metadata = eventually("the quorum shrinks", || async {
         let metadata = cluster.get(staying, "/v1/metadata")?.json();

@@ -98,15 +98,15 @@ async fn a_search_passes_transaction_markers_and_the_gaps_of_compaction() {
             None => {}
         }
     }
-    let committed = "grep=wanted&read_committed=true";
-    assert_eq!(search(&cluster, "until=latest", "grep=wanted").await, "aabbccdd");
+    let (committed, all) = ("grep=wanted", "grep=wanted&read_committed=false");
+    assert_eq!(search(&cluster, "until=latest", all).await, "aabbccdd");
     assert_eq!(search(&cluster, "until=latest", committed).await, "aacc");
     assert_eq!(search(&cluster, "from=4", committed).await, "cc", "inside the aborted one");
 
     producer.commit().await.unwrap();
     let configs =
         json!({ "cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0" });
-    ok(&cluster, "PATCH /v1/topics/t", json!({ "configs": configs })).await;
+    ok(&cluster, "PATCH /v1/topics/t?force=true", json!({ "configs": configs })).await;
     eventually("the log is compacted", || async {
         ok(&cluster, PRODUCE, json!({ "records": [{ "key": "z", "value": "rolls" }] })).await;
         let keys = search(&cluster, "until=latest", "grep=wanted").await;

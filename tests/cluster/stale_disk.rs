@@ -136,7 +136,7 @@ async fn a_late_replica_saves_records_whose_offsets_were_reused() {
     let entries = fs::read_dir(cluster.directory().join("node-3/logs")).expect("listed");
     let mut paths = entries.map(|entry| entry.expect("listed").path().display().to_string());
     let saved = paths.find(|path| path.ends_with("-stray")).expect("a saved copy");
-    command(&cluster, "topic delete t").expect("deleted");
+    command(&cluster, "topic delete --yes t").expect("deleted");
     command(&cluster, "topic create t --assign 0=1,2,3").expect("created");
     command(&cluster, &format!("log import {saved} --topic t --partition 0")).expect("imported");
     expect_records(&mut cluster, 10..100).await;

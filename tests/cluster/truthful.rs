@@ -135,7 +135,7 @@ async fn a_group_with_hidden_offsets_has_no_total_lag_and_no_reset_of_all_topics
     bob.run("group reset-offsets mix --all-topics --to latest", 1, "has 1 offset in topics");
     bob.run("group delete mix other", 1, r#"deleted: ["mix"], not deleted: ["other"]"#);
 
-    admin.run("topic delete open", 0, "");
+    admin.run("topic delete --yes open", 0, "");
     admin.run("acl add --user bob --operation all --cluster", 0, "added");
     bob.run(&format!("restore {backup} --topic open --dry-run"), 1, "these groups: \"other\"");
     cluster.finish();

@@ -97,8 +97,8 @@ fn clients_log_in_and_are_authorized() {
 
 #[test]
 fn a_controller_without_the_authorizer_of_the_brokers_serves_no_client() {
-    let one = Server::start_with(&[AUTHORIZER]);
+    let one = Server::start_with(&[AUTHORIZER, ("super.users", "User:ANONYMOUS")]);
     let two = one.add_node(DEDICATED);
     expect_refusal(two.connect_to_controller(), 4, &api_versions());
-    assert_eq!(one.connect_to_controller().call(2, &describe_request()).error_code, DENIED);
+    assert_eq!(one.connect_to_controller().call(2, &describe_request()).error_code, 0);
 }

@@ -64,6 +64,7 @@ site.test("a link is paused, resumed and promoted, and its topics are read-only 
   await seeColumn(page, "Progress", ["100%", "75%"]);
   await screenshot(page, "link");
   await press(page, "Promote");
+  await page.getByLabel("The producers have stopped").check();
   await press(page.getByRole("dialog"), "Preview");
   await see(page.getByRole("dialog"), "orders-0: it is paused");
   await screenshot(page, "promote");
@@ -81,12 +82,16 @@ site.test("a link is paused, resumed and promoted, and its topics are read-only 
   await press(page, "Promote orders");
   const dialog = page.getByRole("dialog");
   await press(dialog, "Preview");
+  await see(dialog, "it has no authorizer");
+  await dialog.getByLabel("The producers have stopped").check();
+  await press(dialog, "Preview");
   await see(dialog, "Ready to promote 1 topic.");
   assert.deepEqual(await states("old"), ["ACTIVE", "ACTIVE"]);
   assert.ok(await dialog.getByRole("button", { name: "Promote" }).isDisabled());
   await confirm(page, { "Type orders to confirm": "orders" }, "Promote");
   assert.deepEqual(await states("old"), ["ACTIVE", "STOPPED"]);
   await press(page, "Promote");
+  await page.getByLabel("The producers have stopped").check();
   await confirm(page, { "Type old to confirm": "old" }, "Preview", "Promote");
   await seeColumn(page, "State", ["STOPPED", "STOPPED"]);
   await seeActions(page, []);

@@ -171,8 +171,8 @@ async fn nodes_serve_and_every_remedy_frees_space(mkfs: &[&str], takes_blocks: b
     for (remedy, topic, records_left) in [
         ("topic trim emptied --to end", "emptied", 0),
         ("topic trim trimmed --to 4", "trimmed", 2),
-        ("topic config expired --set retention.ms=1", "expired", 0),
-        ("topic delete deleted", "deleted", 0),
+        ("topic config --yes expired --set retention.ms=1", "expired", 0),
+        ("topic delete deleted --yes", "deleted", 0),
     ] {
         command(&disks.cluster, remedy, 0);
         await_records_left(&disks, topic, records_left).await;

@@ -72,7 +72,10 @@ fn assert_topics(address: &str) {
     assert_eq!(settings, ["2 a 1", "3 b 2"]);
     assert_config(address, "topic config settings", "cleanup.policy compact");
 
-    assert_eq!(consume(address, "payments"), "committed\naborted\nopen\n");
+    assert_eq!(
+        consume(address, "payments --isolation-level read_uncommitted"),
+        "committed\naborted\nopen\n"
+    );
     assert_eq!(consume(address, "payments --isolation-level read_committed"), "committed\n");
 }
 

@@ -81,7 +81,7 @@ async fn wait_for_tiers(address: &str, expected: [&str; 2]) {
 
 async fn assert_tiering_continues(address: &str) {
     wait_for_tiers(address, ["archive 5 5", "events 20 20"]).await;
-    New.run(address, "topic config events --set local.retention.ms=0");
+    New.run(address, "topic config --yes events --set local.retention.ms=0");
     wait_for_tiers(address, ["archive 5 5", "events 25 25"]).await;
     assert_records(address, "events", 2..25);
     New.run(address, "tier check --read");
@@ -110,7 +110,7 @@ async fn assert_link_continues(address: &str) {
         assert_records(address, topic, 0..end);
     }
     New.run(address, "link verify old");
-    New.run(address, "link promote old");
+    New.run(address, "link promote old --producers-stopped");
     New.run(address, "link delete old");
     source.stop().await;
 }

@@ -134,7 +134,7 @@ async fn a_level_7_directory_opens_whole_and_is_finalized() {
     assert_contents(address).await;
 
     // An ordinary topic and a tiered one, both written by the old release.
-    New.run(address, "topic delete payments events");
+    New.run(address, "topic delete payments events --yes");
     golden.stop().await;
     golden.start().await;
     New.run(address, "topic undelete payments events");

@@ -79,8 +79,8 @@ fn assert_teams(address: &str) {
     assert_eq!(limits[1]["limits"]["min_replication_factor"], 1);
     for (line, reason) in [
         ("topic create pay.out --partitions 3", "over its limit of 3"),
-        ("topic delete pay.in", "protected by the prefix"),
-        ("topic delete payments", "protected by its name"),
+        ("topic delete --yes pay.in", "protected by the prefix"),
+        ("topic delete --yes payments", "protected by its name"),
     ] {
         let refusal = New.refusal(address, line);
         assert!(refusal.contains(reason), "{refusal}");
@@ -97,8 +97,10 @@ async fn assert_deleted_topics_return(address: &str) -> Result<(), Error> {
     assert_eq!(offsets(address), ["first 1", "pay.in 3", "returned 2"]);
 
     // Consumers get past the open transaction only if the coordinator still knows it and aborts it.
-    assert_eq!(records(address, "refunds", "value"), ["open"]);
-    assert_eq!(records(address, "payments", "value"), ["committed", "aborted", "open"]);
+    let all =
+        |topic| records(address, &format!("{topic} --isolation-level read_uncommitted"), "value");
+    assert_eq!(all("refunds"), ["open"]);
+    assert_eq!(all("payments"), ["committed", "aborted", "open"]);
     let client = &Client::connect(&[address]).await?;
     let mut producer = client.transactional("cashier", seed::TRANSACTION_TIMEOUT).await?;
     for topic in ["payments", "refunds"] {
@@ -150,7 +152,7 @@ async fn link_commands_act_on_notes_before_and_after_the_finalization() {
         assert_eq!(New.json(address, "cluster upgrade status")["level"], level);
         New.run(address, &format!("link alter old --source {SOURCE} --exclude-group g{level}"));
         New.run(address, "link failover old --topic orders");
-        New.run(address, "topic delete orders");
+        New.run(address, "topic delete orders --yes");
         // Only the reason of a note tells the command that this topic is selected and has no mirror.
         New.run(address, "mirror resync orders --link old");
         wait_for(address, "consume orders --until-end", "orders-2").await;

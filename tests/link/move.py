@@ -97,7 +97,7 @@ def hold_transaction(stage: Stage, application: Application) -> None:
         lambda: "held-1" in values(read(stage.target, TRANSACTIONAL, "read_uncommitted")),
     )
     assert "held-1" not in values(read(stage.target, TRANSACTIONAL))
-    problems = stage.link("promote", "--dry-run", status=1)["problems"]
+    problems = stage.link("promote", "--producers-stopped", "--dry-run", status=1)["problems"]
     assert any("a transaction is open" in it for it in problems), problems
     application.written[TRANSACTIONAL] += stage.driver("stop", name="held")
     until("it is committed", lambda: "held-1" in values(read(stage.target, TRANSACTIONAL)))

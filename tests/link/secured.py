@@ -120,11 +120,13 @@ def create_link(stage: Stage, config: Path) -> None:
     assert stage.kontiki.ask("link", "list") == []
 
     change_acls(stage, "grant", LINK_ACLS)
-    plan = stage.link("create", "--source-config", config, "--dry-run")
+    # Only a link of the whole cluster copies the ACL on a prefix of transactional ids.
+    whole = ("--source-config", config, "--topic", "*", "--group", "*")
+    plan = stage.link("create", *whole, "--dry-run")
     assert sorted(it["name"] for it in plan["topics"]) == sorted(TOPICS), plan
     assert plan["group_count"] == len(GROUPS) and plan["bytes_needed"], plan
     assert any("SCRAM" in it and "app" in it for it in plan["warnings"]), plan
-    stage.link("create", "--source-config", config)
+    stage.link("create", *whole)
 
 
 def follow_acls(stage: Stage) -> None:

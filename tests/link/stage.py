@@ -48,7 +48,7 @@ class Stage:
         assert any(it["bytes"] for it in found["partitions"]), found
 
     def promote(self, *flags: str) -> None:
-        report = self.link("promote", *flags)
+        report = self.link("promote", *(flags or ["--producers-stopped"]))
         assert {it["state"] for it in report["partitions"]} == {"STOPPED"}, report
         print(f"        promoted {len(report['partitions'])} partitions", flush=True)
 

@@ -79,7 +79,8 @@ async fn unreplicated_level_8_logs_survive_full_restarts_back_and_forward() -> R
         } else {
             seed::wait_for_compacted(client, round - 1).await;
             assert_eq!(seed::read(client, "recreated", false).await?, [(round - 1).to_string()]);
-            release.run(bootstrap, "topic delete recreated");
+            let yes = if matches!(release, New) { " --yes" } else { "" };
+            release.run(bootstrap, &format!("topic delete recreated{yes}"));
         }
         release.run(bootstrap, "topic create recreated --assign 0=1");
         let producer = cluster.client().await.producer(ProducerConfig::default());

@@ -212,7 +212,7 @@ impl Contents {
     pub(crate) async fn finish(mut self, upgrade: &Upgrade) -> Result<(), Error> {
         self.advance(upgrade, New).await?;
         if self.tier_and_link.is_some() {
-            New.run(&upgrade.bootstrap, "link promote old");
+            New.run(&upgrade.bootstrap, "link promote old --producers-stopped");
         }
         let client = &upgrade.client;
         self.open_transaction.commit().await?;

@@ -87,7 +87,8 @@ impl Broker {
         };
         disk_watch::on_log(log, || {
             if end.offset > start_offset {
-                report.is_compacted |= log.config().cleanup_policy.compact;
+                report.is_compacted |= log.config().cleanup_policy.compact
+                    || self.image().was_ever_compacted(id.topic_id);
                 report.has_transactions = report.has_transactions || log.knows_transactions();
             }
             let (partition, high_watermark) = (id.partition, end.offset);

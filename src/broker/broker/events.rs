@@ -25,6 +25,7 @@ pub(super) struct Events {
     pub(super) isr_changes: Arc<IsrChanges>,
     pub(super) quorum_changes: Arc<QuorumChanges>,
     pub(super) log_reporter: Arc<LogReporter>,
+    pub(super) losses: Arc<super::LossReporter>,
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
     pub(super) evictions: Arc<Evictions>,
@@ -93,6 +94,10 @@ impl PartitionEvents for Events {
 
     fn comparison_wanted(&self, partition: TopicIdPartition) {
         self.log_reporter.want(partition);
+    }
+
+    fn lost(&self, loss: crate::metadata::losses::Loss) {
+        self.losses.note(loss);
     }
 
     fn written(&self, partition: TopicIdPartition) {

@@ -65,6 +65,8 @@ pub(super) struct Reconciler {
     pub(super) recovered: HashMap<TopicIdPartition, Arc<PartitionLog>>,
     /// See [`super::BrokerResources::metadata_at_start`]; until the first image of this life is followed.
     pub(super) metadata_at_start: Arc<MetadataImage>,
+    /// Whether this node has set diverged metadata aside since its logs were last opened.
+    pub(super) is_rewound: bool,
     pub(super) lives: Arc<Lives>,
     /// Of topics that do not say themselves.
     pub(super) durability: Durability,
@@ -559,6 +561,13 @@ impl Reconciler {
                 info!(partition = %log.name(), "deleted a replica that is no longer assigned to this broker");
                 removals.push(Removal::Delete(log));
             } else {
+                let (from, to, name) = (log.start_offset(), log.end_offset(), log.name());
+                // A topic that the metadata still has, or that this node knew, was moved or deleted on purpose.
+                let is_forgotten = image.topic_by_id(id.topic_id).is_none() && (self.is_rewound || !is_held(&before, &id));
+                if from < to && is_forgotten && !replaced.contains(&id.topic_id) && crate::metadata::deleted::hidden_id(&name.topic).is_none() {
+                    let (topic, partition) = (name.topic.to_string(), name.partition);
+                    self.events.lost(crate::metadata::losses::Loss::Records { topic, partition, node: me, from, to, is_saved: true });
+                }
                 removals.push(Removal::SetAside(log));
             }
         }

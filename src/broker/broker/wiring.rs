@@ -47,6 +47,7 @@ use crate::types::simulation::tokio;
 pub(super) struct Wiring<'a> {
     config: &'a BrokerConfig,
     resources: &'a BrokerResources,
+    is_rewound: bool,
     identity: Arc<Identity>,
     control: Arc<dyn ControlPlane>,
     peers: Peers,
@@ -84,7 +85,8 @@ impl<'a> Wiring<'a> {
         let node_id = identity.node_id;
         let (registry, news) = (Arc::<Registry>::default(), Arc::new(watch::Sender::new(())));
         let (logs, recovered) = open_logs(config, resources, &identity, &registry, &news).await?;
-        if control.is_rewound() && logs.deleted().cancel_returns() {
+        let is_rewound = control.is_rewound();
+        if is_rewound && logs.deleted().cancel_returns() {
             control.forget_rewind()?;
         }
         let clock = control.clock();
@@ -125,6 +127,7 @@ impl<'a> Wiring<'a> {
             config.replica_streams,
         );
         let wiring = Self {
+            is_rewound,
             streams: Arc::new(streams),
             previous_broker_epoch: lives.previous_broker_epoch(logs.previous_broker_epoch()),
             isolation,
@@ -200,7 +203,9 @@ impl<'a> Wiring<'a> {
         );
         let log_reporter = Arc::new(log_reporter.with_empty_at_stop(self.logs.empty_at_stop()));
         let quorum_changes = Arc::<QuorumChanges>::default();
+        let losses = Arc::<super::LossReporter>::default();
         let events = Events {
+            losses: losses.clone(),
             quorum_changes: quorum_changes.clone(),
             publication: self.publication.clone(),
             isr_changes: isr_changes.clone(),
@@ -222,6 +227,7 @@ impl<'a> Wiring<'a> {
                 metrics: self.resources.metrics.clone(),
             },
             log_reporter,
+            losses,
             quorum_changes,
             control: self.control.clone(),
             ticks,
@@ -250,6 +256,7 @@ impl<'a> Wiring<'a> {
             offline: self.offline.clone(),
             recovered: recovered.into_iter().map(|log| (log.id(), log)).collect(),
             metadata_at_start: resources.metadata_at_start.clone(),
+            is_rewound: self.is_rewound,
             timing: Timing { lag_max: config.replica_lag_max, ..Timing::default() },
             metrics: resources.metrics.clone(),
             lives: self.lives.clone(),

@@ -14,7 +14,7 @@ use super::review::{confirm_change, reviewed};
 use super::session::Session;
 use crate::cluster::acls::AclChange;
 use crate::metadata::security::AclBinding;
-use crate::service::review::{Concern, Review, names};
+use crate::service::review::{Concern, Intent, Review, names};
 use crate::service::wording::pattern;
 use crate::types::text::count;
 
@@ -83,13 +83,15 @@ pub(super) async fn run(args: AclArgs) -> Result<(), Failure> {
         AclCommand::Add { selection, dry_run, yes } => {
             let acls = selection.bindings().map_err(Failure::usage)?;
             let review = Review::from_iter(acls.iter().map(names::new_acl));
-            if let Some(mistake) = review.first(&[Concern::Malformed, Concern::Unmatched]) {
+            if let Some(mistake) = review.mistake() {
                 return Err(Failure::usage(escape(mistake)));
             }
             let session = Session::open(&args.connect).await?;
-            let add = async |dry_run| {
-                let mut change =
-                    session.service.add_acls(&session.context, acls.clone(), dry_run).await?;
+            let add = async |intent: Intent| {
+                let mut change = session
+                    .service
+                    .add_acls(&session.context, acls.clone(), intent.is_dry_run())
+                    .await?;
                 let review = std::mem::take(&mut change.review);
                 Ok((change, review))
             };

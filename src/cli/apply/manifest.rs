@@ -64,6 +64,14 @@ impl Display for Manifest {
 }
 
 impl Manifest {
+    /// The roles that list the user `name` as a member.
+    pub(super) fn roles_of(&self, name: &str) -> Vec<String> {
+        let member = format!("User:{name}");
+        let roles =
+            self.roles.iter().flatten().filter(|(_, role)| role.value.members.contains(&member));
+        roles.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Reads the files, and joins their sections.
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
         let mut all = Self { paths: paths.to_vec(), ..Self::default() };

@@ -72,13 +72,16 @@ struct Options {
     /// Allow changes that delete records, such as a shorter retention or the pruning of a topic
     #[arg(long)]
     accept_loss: bool,
-    /// Also set the passwords of users that exist
+    /// Set the passwords of users that exist without comparing them
     #[arg(long)]
     update_passwords: bool,
+    /// Leave the passwords of users that exist as they are
+    #[arg(long, conflicts_with = "update_passwords")]
+    keep_passwords: bool,
     /// With --prune, keep the topics and subjects that start with this text, such as those of a Kafka Streams application; may be repeated
     #[arg(long, value_name = "PREFIX", requires = "prune", value_parser = Prefix::of_any_name)]
     keep_prefix: Vec<Prefix>,
-    /// On a terminal, do not ask before a change that has a serious warning; also confirms the changes of roles that need it
+    /// On a terminal, do not ask before a change that has a serious warning; also confirms entries that match nobody, and the changes of roles that need it
     #[arg(long)]
     yes: bool,
     /// The SCRAM user and mechanism that this command logs in with.

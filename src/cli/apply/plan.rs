@@ -11,6 +11,7 @@ use super::manifest::{Manifest, WantedTopic, at};
 use super::steps::{Refusals, Step};
 use super::{Options, Target, subjects};
 use crate::cli::error::Failure;
+use crate::cli::output::count;
 use crate::cli::password;
 use crate::cli::schema::remote::Remote;
 use crate::cluster::quotas::{NewQuota, review_quotas};
@@ -68,7 +69,7 @@ impl Change {
             (_, Step::Protect { .. } | Step::Limit { .. }) => 3,
             // The caller may be among the removed members and the deleted users.
             (_, Step::Role(_, RoleChange::RemoveMembers(_) | RoleChange::Delete)) => 5,
-            (_, Step::DeleteUser(_)) => 6,
+            (_, Step::DeleteUser(..)) => 6,
             // A level is set before the versions that it judges.
             (Action::Create, _) | (Action::Change, Step::Registry(_)) => 1,
             (Action::Change, _) => 2,
@@ -155,7 +156,7 @@ pub(super) async fn plan(
         (None, Some(acls)) => _ = Box::pin(planner.acls(acls, &|_| true, None)).await?,
         (None, None) => {}
     }
-    Box::pin(planner.prune_users(unwanted_users)).await;
+    Box::pin(planner.prune_users(unwanted_users, manifest)).await;
     planner.plan.changes.sort_by_key(Change::stage);
     Ok(planner.plan)
 }
@@ -247,7 +248,12 @@ impl Planner<'_> {
                 Concern::Exposure => {
                     self.plan.problems.push(format!("{text}; remove it with `kontiki acl remove`"))
                 }
-                Concern::Loss if !self.options.accept_loss => self.loses(text),
+                Concern::Loss | Concern::InternalTopic if !self.options.accept_loss => {
+                    self.loses(text)
+                }
+                Concern::Malformed | Concern::Unmatched if !self.options.yes => {
+                    self.plan.problems.push(format!("{text}; pass --yes to apply it anyway"))
+                }
                 _ if self.plan.warnings.last() == Some(&text) => {}
                 _ => {
                     self.plan.needs_confirmation |=
@@ -334,12 +340,15 @@ impl Planner<'_> {
             );
         }
         for name in unwanted {
-            let (records, review) = reviews
+            let (records, mut review) = reviews
                 .remove(&name)
                 .unwrap_or_else(|| ("its records".to_owned(), Review::default()));
             // An empty topic can get records before it is deleted.
             let loss = format!("this deletes {records}, and any written meanwhile");
             self.loses(format!("topic {name}: {loss}, unless --keep-prefix covers it"));
+            // The loss is named above. What is left to confirm is the effect on clients.
+            let losses = review.findings.iter_mut().filter(|it| it.concern == Concern::Loss);
+            losses.for_each(|it| it.concern = Concern::Disruption);
             self.note(None, None, review);
             self.add(
                 Action::Delete,
@@ -442,6 +451,62 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Returns those of the `present` users whose passwords are to be set.
+    async fn outdated_passwords(
+        &mut self,
+        wanted: &BTreeMap<String, At<User>>,
+        present: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Failure> {
+        let named = wanted.iter().filter(|(name, At { value, .. })| {
+            present.contains(*name)
+                && (value.password_env.is_some() || value.password_file.is_some())
+        });
+        if self.options.update_passwords || self.options.keep_passwords {
+            return Ok(named
+                .filter(|_| self.options.update_passwords)
+                .map(|it| it.0.clone())
+                .collect());
+        }
+        let (mut passwords, mut unset) = (BTreeMap::new(), 0);
+        for (name, At { line, value: user }) in named {
+            match password_of(user) {
+                Ok(password) => _ = passwords.insert(name.as_str(), password),
+                // An export names a variable for each user.
+                Err(_)
+                    if user
+                        .password_env
+                        .as_ref()
+                        .is_some_and(|it| std::env::var_os(it).is_none()) =>
+                {
+                    unset += 1
+                }
+                Err(problem) => self
+                    .plan
+                    .problems
+                    .push(at(*line, format!("user {name}: {problem}; or pass --keep-passwords"))),
+            }
+        }
+        self.plan.warnings.extend((unset > 0).then(|| {
+            format!(
+                "{} not compared or set, for lack of the variable in password_env",
+                count(unset, "password")
+            )
+        }));
+        if passwords.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let Target { service, context, .. } = self.target;
+        let passwords = passwords.iter().map(|(name, it)| (*name, it)).collect();
+        match service.with_other_passwords(context, &passwords).await {
+            Err(error) if !error.may_be_outage() => {
+                let remedy = "pass --keep-passwords or --update-passwords";
+                self.plan.problems.push(format!("cannot compare the passwords: {error}; {remedy}"));
+                Ok(BTreeSet::new())
+            }
+            outdated => Ok(outdated?),
+        }
+    }
+
     /// Plans the new users and passwords, and returns the users to prune.
     async fn users(
         &mut self,
@@ -450,12 +515,10 @@ impl Planner<'_> {
         let mut present = BTreeSet::from_iter(
             self.target.admin.describe_users().await?.into_iter().map(|it| it.name),
         );
+        let outdated = Box::pin(self.outdated_passwords(wanted, &present)).await?;
         for (name, At { line, value: user }) in wanted {
             let (exists, subject) = (present.remove(name), format!("user {name}"));
-            if exists
-                && !(self.options.update_passwords
-                    && (user.password_env.is_some() || user.password_file.is_some()))
-            {
+            if exists && !outdated.contains(name) {
                 continue;
             }
             if !exists {
@@ -488,7 +551,7 @@ impl Planner<'_> {
     }
 
     /// Must follow all other planning, because its review names what the users leave behind.
-    async fn prune_users(&mut self, present: BTreeSet<String>) {
+    async fn prune_users(&mut self, present: BTreeSet<String>, manifest: &Manifest) {
         if present.is_empty() {
             return;
         }
@@ -496,8 +559,24 @@ impl Planner<'_> {
             (self.target, Vec::from_iter(present.iter().map(String::as_str)));
         let login =
             self.options.login.as_ref().map(|(name, mechanism)| (name.as_str(), *mechanism));
+        // Nothing outside the prefix changes.
+        let mut outside = match self.options.prefix {
+            Some(_) => service.roles(context).await.unwrap_or_default(),
+            None => Default::default(),
+        };
+        outside.retain(|role, _| !self.options.prefix().has_principal(role));
+        let kept = |name: &str| {
+            let outside = outside.iter().filter(|it| it.1.contains(&format!("User:{name}")));
+            [manifest.roles_of(name), outside.map(|it| it.0.clone()).collect()].concat()
+        };
         let changes = &self.plan.changes;
-        let forget = |remains: &mut Remains| forget_removed(changes, remains);
+        let forget = |remains: &mut Remains| {
+            forget_removed(changes, remains);
+            remains.roles.retain(|role, _| !outside.contains_key(role));
+            remains
+                .roles
+                .retain(|role, _| manifest.roles.as_ref().is_none_or(|it| !it.contains_key(role)));
+        };
         let reviews =
             service.review_user_deletion_with(context, &names, None, login, &forget).await;
         for (name, review) in present.into_iter().zip(reviews) {
@@ -513,7 +592,7 @@ impl Planner<'_> {
                 format!("user {name}"),
                 None,
                 Vec::new(),
-                Step::DeleteUser(name),
+                Step::DeleteUser(name.clone(), kept(&name)),
             );
         }
     }

@@ -55,6 +55,12 @@ pub(super) async fn plan(
                 _ => {}
             }
         }
+        if let Scope::Prefix(_) = scope
+            && !is_new_topic
+            && !target.admin.refresh().await?.topics.keys().any(|it| scope.covers(it))
+        {
+            plan.warnings.push(at(*line, format!("no topic has the {scope} yet")));
+        }
         plan.changes.push(Change {
             action: Action::Create,
             subject: format!("protection of {scope}"),

@@ -23,7 +23,7 @@ use crate::service::review::{Concern, Finding, Review};
 use crate::service::wording::sentence;
 
 pub(super) struct WantedRole {
-    members: BTreeSet<String>,
+    pub(super) members: BTreeSet<String>,
     /// The ACLs of its template, if it has one.
     pub(super) acls: BTreeSet<AclBinding>,
 }
@@ -223,6 +223,8 @@ impl Planner<'_> {
 
     /// Adds the findings about members. Those for which `kontiki role` needs `--yes` need it here too.
     fn note_members(&mut self, mut review: Review) {
+        let mistakes = review.findings.extract_if(.., |it| it.concern == Concern::Malformed);
+        self.plan.problems.extend(mistakes.map(|it| it.text));
         let is_obstacle =
             |it: &mut Finding| [Concern::Lockout, Concern::Exposure].contains(&it.concern);
         for Finding { text, .. } in review.findings.extract_if(.., is_obstacle) {

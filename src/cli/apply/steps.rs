@@ -38,10 +38,18 @@ pub(super) enum Step {
     Registry(Call),
     CreateUser(String, NewPassword),
     SetPassword(String, NewPassword),
-    DeleteUser(String),
+    /// The user, and the roles in which the file lists its name.
+    DeleteUser(String, Vec<String>),
     Quota(QuotaChange),
-    Protect { scope: Scope, is_new_topic: bool },
-    Limit { scope: Scope, limits: Limits, eases: bool },
+    Protect {
+        scope: Scope,
+        is_new_topic: bool,
+    },
+    Limit {
+        scope: Scope,
+        limits: Limits,
+        eases: bool,
+    },
     Role(String, RoleChange),
     AddAcl(AclBinding),
     RemoveAcl(AclBinding),
@@ -148,8 +156,8 @@ async fn send(
         Step::SetPassword(name, new) => {
             _ = service.edit_user(context, name, UserEdit::SetPassword(new)).await?
         }
-        Step::DeleteUser(name) => {
-            _ = service.edit_user(context, name, UserEdit::Delete(None)).await?
+        Step::DeleteUser(name, roles) => {
+            _ = service.delete_user_from(context, name, None, roles).await?
         }
         Step::AddAcl(_) => return admin.create_acls(acls.collect()).await.map(refusals),
         Step::RemoveAcl(_) => {

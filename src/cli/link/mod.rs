@@ -18,7 +18,7 @@ use super::output::{Progress, count, escape, say, warn};
 use super::session::Session;
 use crate::client::ClientConfig;
 use crate::cluster::links::create::{LinkPlan, LinkSettings, NewLink, OnDivergence};
-use crate::cluster::links::cut_over::CutOverRequest;
+use crate::cluster::links::cut_over::{CutOverRequest, Fence};
 use crate::cluster::links::views::LinkView;
 use crate::metadata::link::MirrorState;
 
@@ -108,20 +108,23 @@ enum LinkCommand {
     /// Copy again after a pause, and retry failed mirrors
     #[command(after_help = "Example:\n  kontiki link resume old")]
     Resume(Change),
-    /// Wait until the source is no longer written and all is copied, then make the topics writable
+    /// Deny writes at the source, wait until all is copied, then make the topics writable
     #[command(after_help = "Examples:\n  kontiki link promote old --dry-run\n  kontiki link \
-                            promote old --fence-source")]
+                            promote old")]
     Promote {
         #[command(flatten)]
         change: Change,
-        /// First add an ACL at the source that denies all users to write to the topics
+        /// Keep the fence at the source also if the promotion is refused
         #[arg(long)]
         fence_source: bool,
+        /// Promote without a fence, because no producer writes to the source any more
+        #[arg(long, conflicts_with = "fence_source")]
+        producers_stopped: bool,
         /// Promote mirrors that have deleted records which the source still has
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Lift the fences that `promote --fence-source` has set; without --topic, only those of topics that are still mirrors
+    /// Lift the fences that `promote` has set; without --topic, only those of topics that are still mirrors
     #[command(after_help = "Example:\n  kontiki link unfence old --topic orders")]
     Unfence(Change),
     /// Replace the offsets that a group has committed on mirrors with the source's
@@ -184,7 +187,7 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
     let cut_over = |Change { of, dry_run }| CutOverRequest {
         link: of.name,
         topics: of.topics,
-        fences_source: false,
+        fence: Fence::default(),
         accepts_loss: false,
         wait: connect.timeout(),
         dry_run,
@@ -258,9 +261,9 @@ pub(super) async fn run(LinkArgs { connect, command }: LinkArgs) -> Result<(), F
                     + &show::topics(&link.mirrors)
             })
         }
-        LinkCommand::Promote { change, fence_source, accept_loss } => {
+        LinkCommand::Promote { change, fence_source, producers_stopped, accept_loss } => {
             let request = CutOverRequest {
-                fences_source: fence_source,
+                fence: Fence::of(fence_source, producers_stopped),
                 accepts_loss: accept_loss,
                 ..cut_over(change)
             };

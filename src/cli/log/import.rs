@@ -36,6 +36,9 @@ pub(super) struct ImportArgs {
     /// Also import open transactions, which block read_committed consumers until they are aborted
     #[arg(long)]
     with_unfinished: bool,
+    /// Load records although the retention of the topic will delete them
+    #[arg(long)]
+    accept_loss: bool,
     /// Check the directory and the partition, and import nothing
     #[arg(long)]
     dry_run: bool,
@@ -97,6 +100,11 @@ pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failur
                 seen.start_offset
             )));
         }
+    }
+    if !args.accept_loss {
+        let files = Vec::from_iter(seen.files.segments.iter().map(|base| dir.join(format!("{base:020}.log"))));
+        let oldest_ms = super::expiry::oldest_batch_ms(&files, seen.start_offset)?;
+        super::expiry::check(&client.admin(), &topic, oldest_ms, seen.size).await?;
     }
     if !args.dry_run {
         let progress = Progress::start(Some(seen.size), "bytes");

@@ -3,6 +3,7 @@
 //! All but `import` and `replay` read offline and change nothing. They work on Kafka's directories as well as on ours.
 
 mod dump;
+mod expiry;
 mod import;
 mod journal;
 mod object;

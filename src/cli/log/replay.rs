@@ -33,6 +33,9 @@ pub(super) struct ReplayArgs {
     /// Leave out what was committed below this offset; a log that was set aside whole needs its cut-over here
     #[arg(long, value_name = "OFFSET")]
     from: Option<Offset>,
+    /// Load records although the retention of the topic will delete them
+    #[arg(long)]
+    accept_loss: bool,
     /// Count the records, and write nothing
     #[arg(long)]
     dry_run: bool,
@@ -160,6 +163,11 @@ pub(super) async fn run(connect: Connect, args: ReplayArgs) -> Result<(), Failur
         return Err(Failure::usage(
             "this is a whole log; pass --from with its cut-over offset, or --from 0 for all of it",
         ));
+    }
+    if !args.accept_loss {
+        let oldest_ms = super::expiry::oldest_batch_ms(&files, args.from.unwrap_or(0))?;
+        // The size of what is replayed is unknown.
+        super::expiry::check(&client.admin(), &topic, oldest_ms, 0).await?;
     }
     let ((queue, mut queued), target) =
         (mpsc::channel(WINDOW), Record::to(&topic).partition(partition));

@@ -19,6 +19,7 @@ use crate::cli::output::{Output, escape};
 use crate::cli::review::reviewed;
 use crate::client::Error;
 use crate::cluster::ClusterService;
+use crate::service::review::Intent;
 
 async fn change<T: DeserializeOwned>(
     remote: &Remote,
@@ -199,7 +200,8 @@ impl DeleteArgs {
         refuse_alias(remote, &subject).await?;
         let mut names = remote.aliases(&subject).await.unwrap_or_default();
         names.insert(0, subject.clone());
-        let delete = async |dry_run| {
+        let delete = async |intent: Intent| {
+            let dry_run = intent.is_dry_run();
             let review = service.review_subject_deletion(&context, &names).await;
             match change(remote, Some(&subject), deletion(&subject, number, permanent), dry_run)
                 .await?

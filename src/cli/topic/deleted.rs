@@ -51,7 +51,7 @@ pub(super) struct UndeleteArgs {
     /// Validate without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// On a terminal, do not ask before replacing a topic that is in use
+    /// Confirm replacing a topic that is in use
     #[arg(long)]
     yes: bool,
 }
@@ -67,7 +67,7 @@ pub(super) struct PurgeArgs {
     /// Show the topics without purging them
     #[arg(long)]
     dry_run: bool,
-    /// On a terminal, do not ask
+    /// Do not ask; a script needs this
     #[arg(long)]
     yes: bool,
 }
@@ -112,11 +112,9 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
 
 pub(super) async fn undelete(session: &Session, args: UndeleteArgs) -> Result<(), Failure> {
     let UndeleteArgs { selection, name, replace, dry_run, yes } = args;
-    let request = UndeleteRequest { selection: selection.parse(false)?, name, replace, dry_run };
-    let change = async |dry_run| {
-        let request = UndeleteRequest { dry_run, ..request.clone() };
-        session.service.undelete_topics(&session.context, &request).await
-    };
+    let request = UndeleteRequest { selection: selection.parse(false)?, name, replace };
+    let change =
+        async |intent| session.service.undelete_topics(&session.context, &request, intent).await;
     let topics = reviewed(dry_run, yes, change).await?;
     let (undelete, delete) =
         if dry_run { ("would undelete", "would delete") } else { ("undeleted", "deleted") };
@@ -137,7 +135,7 @@ pub(super) async fn undelete(session: &Session, args: UndeleteArgs) -> Result<()
 pub(super) async fn purge(session: &Session, args: PurgeArgs) -> Result<(), Failure> {
     let selection = args.selection.parse(args.all)?;
     let change =
-        async |dry_run| session.service.purge_topics(&session.context, &selection, dry_run).await;
+        async |intent| session.service.purge_topics(&session.context, &selection, intent).await;
     let topics = reviewed(args.dry_run, args.yes, change).await?;
     let verb = if args.dry_run { "would purge" } else { "purged" };
     session.output.print(&topics, || {

@@ -102,7 +102,7 @@ pub struct ConsumerConfig {
     /// Most bytes of one fetch, and of one partition in it. A larger batch comes alone.
     pub bytes_max: u32,
     pub partition_bytes_max: u32,
-    /// Of transactions, only the records of committed ones; nothing behind an open one.
+    /// Of transactions, only the records of committed ones; nothing behind an open one. True by default.
     pub committed_only: bool,
 }
 
@@ -112,7 +112,7 @@ impl Default for ConsumerConfig {
             wait: Duration::from_millis(500),
             bytes_max: 16 << 20,
             partition_bytes_max: 2 << 20,
-            committed_only: false,
+            committed_only: true,
         }
     }
 }

@@ -44,6 +44,8 @@ pub struct RestoreRequest {
     pub resume: bool,
     /// Accept an incomplete or damaged generation, and restore what is readable.
     pub partial: bool,
+    /// Restore records although the retention of their topic will delete them.
+    pub accepts_loss: bool,
 }
 
 impl RestoreRequest {
@@ -213,8 +215,16 @@ impl ClusterService {
             (&origin, &manifest),
             request.replication_factor.is_some(),
         ));
-        warnings.extend(warn_of_expiry(&manifest, &ages));
-        warnings.extend(warn_of_size(&manifest));
+        let losses = Vec::from_iter(
+            warn_of_expiry(&manifest, &ages).into_iter().chain(warn_of_size(&manifest)),
+        );
+        if !losses.is_empty() && !request.accepts_loss {
+            let losses = losses.join("; ");
+            return Err(Error::Refused(format!(
+                "{losses}; nothing was restored; to restore them anyway, pass --accept-loss"
+            )));
+        }
+        warnings.extend(losses);
         let details = manifest.topics.iter().map(|topic| RestoredTopic {
             name: topic.name.clone(),
             original: original.clone(),

@@ -128,10 +128,26 @@ pub fn unresponsive(view: &ClusterView, status: &QuorumStatus, index: u64) -> Ve
         .collect()
 }
 
+/// Reports a quorum that survives the loss of no voter, in a cluster that has enough nodes for one that does.
+pub fn observe_voter_count(status: &QuorumStatus) -> Option<Observation> {
+    let (voters, ids) =
+        (status.voters.len(), status.voters.iter().chain(&status.learners).map(|it| it.node_id));
+    ((1..3).contains(&voters) && BTreeSet::from_iter(ids).len() >= 3).then(|| {
+        let cause =
+            format!("the metadata quorum has {}, and stops when one fails", count(voters, "voter"));
+        Observation::new(&kinds::TOO_FEW_VOTERS, cause)
+    })
+}
+
 /// Keeps only one observation for each faulty voter: that its broker is fenced, else that it is not ready, else
 /// that it is unresponsive.
 pub fn without_repeated_voters(mut found: Vec<Observation>) -> Vec<Observation> {
-    let order = [&kinds::BROKER_FENCED, &kinds::VOTER_NOT_READY, &kinds::VOTER_UNRESPONSIVE];
+    let order = [
+        &kinds::BROKER_FENCED,
+        &kinds::VOTER_NOT_READY,
+        &kinds::VOTER_UNRESPONSIVE,
+        &kinds::VOTERS_SPLIT,
+    ];
     for (rank, kind) in order.iter().enumerate() {
         let named = found.iter().filter(|it| it.kind.is(kind)).flat_map(|it| it.nodes.clone());
         let named = BTreeSet::from_iter(named);

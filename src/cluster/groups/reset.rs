@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use super::super::preflight::with_progress;
 use super::super::{ClusterService, Result, refused};
 use crate::client::{Admin, StartAt, share_groups};
+use crate::metadata::former_offsets::FormerOffsets;
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -45,6 +46,9 @@ pub struct OffsetReset {
     topic: Option<String>,
     reset: bool,
     pub offsets: Vec<NewOffset>,
+    /// The shell command that puts the previous offsets back. Absent in a dry run, and if none has changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
     #[serde(skip)]
     pub warnings: Vec<String>,
 }
@@ -129,11 +133,21 @@ impl ClusterService {
             );
             return Err(refused(ErrorCode::InvalidRequest, message));
         }
+        let mut undo = None;
         if !dry_run {
             commit(admin, &group, is_share, &offsets).await?;
+            let changed = offsets.iter().filter(|it| it.previous != Some(it.offset));
+            let changed =
+                changed.filter_map(|it| Some((it.topic.clone(), it.partition, it.previous?)));
+            let former = FormerOffsets {
+                group: group.clone(),
+                is_deletion: false,
+                offsets: changed.collect(),
+            };
+            undo = self.keep_former_offsets(context, former, &mut warnings).await;
         }
         let topic = chosen.keys().next().filter(|_| chosen.len() == 1).cloned();
-        Ok(OffsetReset { name: group, topic, reset: !dry_run, offsets, warnings })
+        Ok(OffsetReset { name: group, topic, reset: !dry_run, offsets, undo, warnings })
     }
 
     /// Returns `; did you mean "NAME"?` if a group with a similar name exists, and otherwise an empty string.

@@ -23,14 +23,38 @@ use crate::{ClusterService, Result};
 /// If the source's end offsets have not moved for this long, its producers count as stopped.
 pub(super) const QUIET: Duration = Duration::from_secs(2);
 
+/// A mirror that has been behind for longer than this is not about to catch up.
+const BEHIND_MS_MAX: i64 = 10_000;
+
+/// Whether a promotion fences its source: adds an ACL there that denies all users writes to the topics.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Fence {
+    /// The fence is lifted if the promotion is refused.
+    #[default]
+    OnSuccess,
+    /// The fence stays if the promotion is refused.
+    Always,
+    /// The caller states that the producers have stopped.
+    Never,
+}
+
+impl Fence {
+    pub fn of(fence_source: bool, producers_stopped: bool) -> Self {
+        match (fence_source, producers_stopped) {
+            (true, _) => Self::Always,
+            (false, true) => Self::Never,
+            (false, false) => Self::OnSuccess,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub struct CutOverRequest {
     pub link: String,
     /// The mirror topics to cut over, as names or prefixes followed by `*`. If empty, all topics of
     /// the link are chosen.
     pub topics: Vec<String>,
-    /// If true, first adds an ACL at the source that denies all users writes to the topics.
-    pub fences_source: bool,
+    pub fence: Fence,
     /// If true, mirrors are promoted even if they have deleted records that the source still has.
     pub accepts_loss: bool,
     /// How long to wait for writes to stop and mirrors to catch up.
@@ -154,9 +178,29 @@ pub(super) fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, 
     )
 }
 
+/// What would keep a promotion waiting, so that a fence would stop the source's producers in vain.
+fn delays(status: &LinkStatus, topics: &[String]) -> Vec<String> {
+    let notes = status
+        .sync
+        .iter()
+        .flat_map(|it| &it.notes)
+        .filter(|it| it.is_problem && concerns(it, topics));
+    let since_ms = crate::types::time::wall_ms() - BEHIND_MS_MAX;
+    let is_far = |it: &&MirrorStatus| {
+        it.leader
+            .as_ref()
+            .is_some_and(|it| it.progress.behind_since_ms.is_some_and(|it| it < since_ms))
+    };
+    let behind = status
+        .mirrors_of(topics)
+        .filter(is_far)
+        .map(|it| (it.name.to_string(), "it is still catching up".to_owned()));
+    notes.map(ToString::to_string).chain(summarised(behind)).collect()
+}
+
 /// Puts the notes on groups that still have members first, and drops that on the fence which the promotion has set itself.
 fn for_report(mut sync: SyncStatus, request: &CutOverRequest) -> SyncStatus {
-    if request.fences_source && !request.dry_run {
+    if request.fence != Fence::Never && !request.dry_run {
         sync.notes.retain(|it| !matches!(it.reason, NoteReason::FencesNotCopied(_)));
     }
     sync.notes.sort_by_key(|it| it.reason != NoteReason::HasMembers);
@@ -234,9 +278,7 @@ impl Watch {
 
     fn activity(&self) -> Option<String> {
         let name = self.written.as_ref().filter(|_| !self.is_quiet())?;
-        Some(format!(
-            "{name} is still written at the source; stop its producers, or pass --fence-source"
-        ))
+        Some(format!("{name} is still written at the source; stop its producers"))
     }
 }
 
@@ -266,7 +308,8 @@ impl ClusterService {
         if !unreadable.is_empty() && !request.dry_run {
             return Err(refusal("nothing was promoted", &unreadable));
         }
-        if request.fences_source && request.dry_run {
+        let fences = request.fence != Fence::Never;
+        if fences && request.dry_run && !following(&status, &chosen).is_empty() {
             calls.source(Question::CheckFence).await?;
         }
         let (started, mut watch, mut fenced) = (Instant::now(), Watch::default(), Vec::new());
@@ -277,11 +320,18 @@ impl ClusterService {
             let topics = following(&status, &status.choose(&request.topics)?);
             let is_stuck = status.mirrors_of(&topics).any(|it| it.state != MirrorState::Active)
                 || !(watch.missing.is_empty() || request.accepts_loss);
-            if request.fences_source && !request.dry_run && !is_stuck && topics != fenced {
+            let needs_fence = fences && !request.dry_run && topics != fenced;
+            let delays = if needs_fence && request.fence == Fence::OnSuccess {
+                delays(&status, &topics)
+            } else {
+                Vec::new()
+            };
+            if needs_fence && !is_stuck && delays.is_empty() {
                 calls.set_fence(&topics, true).await?;
                 (fenced, watch) = (topics, Watch::default());
                 continue;
             }
+            problems.extend(delays);
             let mut warnings = Vec::new();
             let is_done = topics.is_empty() && (status.is_cut_over || !request.topics.is_empty());
             let is_last = is_stuck || Instant::now() >= deadline;
@@ -327,6 +377,9 @@ impl ClusterService {
             });
         }
         if !problems.is_empty() {
+            if request.fence == Fence::OnSuccess && lift(calls, &fenced).await.is_ok() {
+                fenced.clear();
+            }
             let fence = format!(
                 ", and the source stays fenced until `kontiki link unfence {}{}`",
                 request.link,
@@ -375,6 +428,14 @@ impl ClusterService {
             }
             sleep(POLL / 4).await;
         }
+    }
+}
+
+/// Lifts the fences of those of `topics` that are still mirrors.
+async fn lift(calls: Calls<'_>, topics: &[String]) -> Result<()> {
+    match &following(&calls.status().await?, topics)[..] {
+        [] => Ok(()),
+        mirrors => calls.set_fence(mirrors, false).await,
     }
 }
 

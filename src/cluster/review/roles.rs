@@ -9,7 +9,7 @@ use crate::metadata::roles::{GROUP, ROLE, Roles};
 use crate::metadata::security::{AclBinding, AclFilter, AclOperation, AclPermission, ResourceType};
 use crate::security::acl::{Access, AclIndex, Members};
 use crate::service::RequestContext;
-use crate::service::review::{Concern, Review};
+use crate::service::review::{Concern, Review, names};
 use crate::service::wording::sentence;
 use crate::{ClusterService, Result};
 
@@ -59,6 +59,13 @@ impl ClusterService {
     ) -> Review {
         let (mut review, caller) = (Review::default(), self.facts(context, None).await);
         let (added, removed) = (gained(before, after), gained(after, before));
+        for (_, member) in &added {
+            let mistake = names::principal_mistake(member);
+            review.add(
+                Concern::Malformed,
+                mistake.map(|it| format!("invalid member {member:?}: {it}")),
+            );
+        }
         for (name, members) in after.iter().filter(|it| !before.contains_key(it.0)) {
             let stored = acls.iter().filter(|it| it.principal.strip_prefix(ROLE) == Some(name));
             let stored = Vec::from_iter(stored.map(sentence));

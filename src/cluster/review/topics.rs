@@ -26,7 +26,7 @@ pub struct DeletionPlan {
 }
 
 impl ClusterService {
-    /// Reviews the deletion of each of `topics` that exists and that the caller may describe.
+    /// Reviews the deletion of each of `topics`.
     pub async fn review_deletion(
         &self,
         context: &RequestContext,
@@ -34,7 +34,7 @@ impl ClusterService {
     ) -> Vec<DeletionPlan> {
         let view = within(DRY_RUN_TIMEOUT, self.visible_metadata(context));
         let (view, survey) = join(view, Survey::start(self)).await;
-        let view = view.unwrap_or_default();
+        let (is_known, view) = (view.is_some(), view.unwrap_or_default());
         let found = topics.iter().filter_map(|name| view.topics.get(name));
         let mut details = Vec::from_iter(found.map(|topic| TopicDetail {
             summary: TopicSummary::from(&**topic),
@@ -45,7 +45,20 @@ impl ClusterService {
             Box::pin(self.add_details_from(context, survey, details.iter_mut().collect(), true))
                 .await;
         }
-        details.into_iter().map(plan_deletion).collect()
+        let mut plans = Vec::from_iter(details.into_iter().map(plan_deletion));
+        for name in topics.iter().filter(|it| !view.topics.contains_key(*it)) {
+            let mut review = names::deleted_topic(name);
+            review.add(
+                Concern::Loss,
+                (!is_known).then(|| format!("topic {name} may be in use: no broker answered")),
+            );
+            plans.push(DeletionPlan {
+                name: name.clone(),
+                records: "its records".to_owned(),
+                review,
+            });
+        }
+        plans
     }
 
     /// Reviews the deletion of a subject, or of one of its versions. `subjects` has its name and its aliases.
@@ -98,11 +111,13 @@ pub(crate) fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail)
         _ if !uses.is_empty() => Some(format!("topic {name} is in use: {}", uses.join("; "))),
         cause => cause.map(|it| format!("topic {name} may be in use: {it}")),
     };
-    review.add(Concern::Disruption, finding);
+    let concern =
+        if contents.record_count == Some(0) { Concern::Disruption } else { Concern::Loss };
+    review.add(concern, finding);
     if let Some(used) = summary.last_use {
         // A consumer that waits for records has no rate, and may have no group.
         let is_read = used.last_read_ms >= Some(time::wall_ms() - WAITING_MS);
-        let concern = if is_read { Concern::Disruption } else { Concern::Warning };
+        let concern = if is_read { concern } else { Concern::Warning };
         review.add(concern, recent_users(&used).map(|it| format!("topic {name} has users: {it}")));
         review.add(
             Concern::Warning,

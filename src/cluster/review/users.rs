@@ -6,7 +6,7 @@ use super::victims::Activity;
 use super::{TIMEOUT, listed, within};
 use crate::ClusterService;
 use crate::metadata::link::Setting;
-use crate::metadata::roles::Roles;
+use crate::metadata::roles::{Roles, restricting_roles};
 use crate::metadata::security::{AclBinding, AclFilter, QuotaEntity, QuotaName, ScramMechanism};
 use crate::service::review::{Concern, Review};
 use crate::service::wording::sentence;
@@ -23,8 +23,10 @@ impl ClusterService {
         names: &[&str],
         mechanism: Option<ScramMechanism>,
         login: Option<(&str, ScramMechanism)>,
+        keeps_roles: bool,
     ) -> Vec<Review> {
-        self.review_user_deletion_with(context, names, mechanism, login, &|_| {}).await
+        let forget = |remains: &mut Remains| remains.roles.retain(|_, _| !keeps_roles);
+        self.review_user_deletion_with(context, names, mechanism, login, &forget).await
     }
 
     /// As [`Self::review_user_deletion`]. `forget` takes away what the same change removes besides.
@@ -80,7 +82,12 @@ impl ClusterService {
         };
         let tokens = async {
             let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-            Ok(admin.describe_tokens().await?.into_iter().map(|it| it.0.owner).collect())
+            Ok(admin
+                .describe_tokens()
+                .await?
+                .into_iter()
+                .flat_map(|it| [it.0.owner, it.0.requester])
+                .collect())
         };
         let (acls, roles, quotas, token_owners) = tokio::join!(
             within(TIMEOUT, acls),
@@ -98,7 +105,7 @@ impl ClusterService {
     }
 }
 
-/// All that can name a user, and outlives it.
+/// All that can name a user, besides its credentials.
 #[derive(Default)]
 pub struct Remains {
     pub acls: Vec<AclBinding>,
@@ -109,7 +116,7 @@ pub struct Remains {
 }
 
 impl Remains {
-    /// Names what a later user `name` would inherit, with the commands that remove it.
+    /// Names what goes with the user `name`, and what a later user of that name would inherit.
     fn of(&self, name: &str) -> Vec<String> {
         let principal = format!("User:{name}");
         let (quoted, mut texts) = (shell_quote(&principal), Vec::new());
@@ -121,11 +128,13 @@ impl Remains {
                 "the ACLs of {name} stay until `kontiki acl remove --user {quoted}`: {acls}"
             ));
         }
-        let roles = self.roles.iter().filter(|it| it.1.contains(&principal));
+        let restricting = restricting_roles(self.acls.iter().cloned());
+        let roles =
+            self.roles.iter().filter(|it| it.1.contains(&principal) && !restricting.contains(it.0));
         let roles = Vec::from_iter(roles.map(|it| it.0.clone()));
         if !roles.is_empty() {
             let roles = listed(roles, ", ");
-            texts.push(format!("{name} stays in these roles until `kontiki role remove-member ROLE {quoted}`: {roles}"));
+            texts.push(format!("{name} leaves these roles: {roles}"));
         }
         let quotas = self
             .quotas
@@ -139,13 +148,11 @@ impl Remains {
             ));
         }
         if self.token_owners.contains(&principal) {
-            texts.push(format!(
-                "the delegation tokens of {name} still log in as that user until they expire; remove its ACLs and roles to stop them"
-            ));
+            texts.push(format!("the delegation tokens of {name} expire"));
         }
         if self.is_partial {
             texts.push(format!(
-                "not all ACLs, roles and quotas could be checked; those of {name} stay"
+                "not all ACLs, roles and quotas could be checked; the ACLs and quotas of {name} stay"
             ));
         }
         texts

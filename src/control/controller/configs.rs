@@ -281,8 +281,14 @@ pub(super) fn follow_static_defaults(
     };
     // The partition changes may be many, and the defaults rarely change.
     let is_other = |it: &&MetadataRecord| !matches!(it, MetadataRecord::PartitionChange(_));
-    let others: Vec<_> = decision.records.iter().filter(is_other).cloned().collect();
-    let changed = replayed(&others)?;
+    let mut others: Vec<_> = decision.records.iter().filter(is_other).cloned().collect();
+    let mut changed = replayed(&others)?;
+    let kept = super::kept_retention::records(image, &changed);
+    if !kept.is_empty() {
+        others.extend(kept.iter().cloned());
+        changed = replayed(&others)?;
+        decision.records.extend(kept);
+    }
     decision.records.extend(super::tier::follow_compaction(image, &changed, image.topics.values()));
     if !has_same_rules(image, &changed) {
         let after = replayed(&decision.records)?;

@@ -29,9 +29,12 @@ mod heartbeat;
 mod history_test;
 pub mod judge;
 pub mod link;
+mod kept_retention;
 mod listening;
 mod liveness;
+pub mod former_offsets;
 pub mod logins;
+pub mod losses;
 mod offline;
 mod operations;
 mod partition_budget;
@@ -279,7 +282,8 @@ fn decide_call(
             Err(Refusal::new(ErrorCode::InvalidRequest, reason))
         }
         ControllerRequest::ElectUnclean { partitions, leader } => {
-            Ok(preferred::elect_unclean(image, partitions.as_deref(), *leader))
+            let decision = preferred::elect_unclean(image, partitions.as_deref(), *leader);
+            Ok(losses::with_elections(image, decision, None))
         }
         ControllerRequest::Reassign { partitions } => Ok(reassignment::reassign(image, partitions)),
         ControllerRequest::ReportLogs(request) => {
@@ -290,7 +294,7 @@ fn decide_call(
             operations::decide(image, context.now_ms, &call.principal, request)
         }
         ControllerRequest::Security(request) => {
-            security::decide(image, context.now_ms, &call.principal, request)
+            security::decide_for_client(image, context.now_ms, &call.principal, request)
         }
     }
 }

@@ -8,13 +8,14 @@ use super::sweep::Sweep;
 use super::topic_limits::check_move;
 use super::{ControllerReply, Decision, Reassignment, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::ErrorCode;
 use crate::types::repeats::repeated;
 use crate::types::{NodeId, TopicIdPartition};
 
 pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decision {
     let mut records = Vec::new();
-    let mut results = Vec::with_capacity(asked.len());
+    let (mut results, mut lowered) = (Vec::with_capacity(asked.len()), std::collections::BTreeSet::new());
     let twice = repeated(asked.iter().map(|it| it.partition));
     for reassignment in asked {
         let decided = if twice.contains(&reassignment.partition) {
@@ -27,8 +28,15 @@ pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decisio
                 Ok(record)
             })
         };
+        let (id, target) = (reassignment.partition, reassignment.replicas.as_ref());
+        // An operator who cancels a move or drops a replica does not want the factor to be raised.
+        let is_lower = |old: &PartitionImage| target.is_none_or(|it| it.len() < old.settled_count());
+        if decided.is_ok() && image.partition(id).is_some_and(|it| is_lower(it)) {
+            lowered.insert(id.topic_id);
+        }
         results.push(decided.map(|record| records.extend(record)));
     }
+    records.extend(lowered.into_iter().filter_map(|it| WantedFactor::remove(image, it)));
     let reply = Ok(ControllerReply::Reassign { results, index: image.index });
     Decision { records, reply }
 }

@@ -166,14 +166,13 @@ impl<'a> Creation<'a> {
         Ok(created)
     }
 
-    /// `Some` if only a running decommission keeps the topic at `factor`. More replicas would keep it from ending.
+    /// `Some` if only a lack of brokers keeps the topic at `factor`.
     fn wanted_factor(&self, topic: &CreatableTopic, factor: usize) -> Option<WantedFactor> {
         let is_automatic = topic.replication_factor == -1
             && topic.assignments.is_empty()
             && self.context.defaults.replication_factor.is_none();
-        let usual = DEFAULT_REPLICATION_FACTOR.min(self.image.brokers.len());
-        let wanted = u16::try_from(usual).ok().map(WantedFactor);
-        wanted.filter(|_| is_automatic && factor < usual)
+        let wanted = u16::try_from(DEFAULT_REPLICATION_FACTOR).ok().map(WantedFactor);
+        wanted.filter(|_| is_automatic && factor < DEFAULT_REPLICATION_FACTOR)
     }
 
     fn check_name(&self, name: &str) -> Result<(), Refusal> {

@@ -158,6 +158,8 @@ impl Subject<'_> {
         let mut reasons = self.absences(node_id);
         if state.leader == node_id && self.is_leader_damaged() {
             reasons.push("elected by an operator: keeps the records that it can read".to_owned());
+        } else if in_sync && let Some(epoch) = self.image.unclean.get(&self.id) {
+            reasons.push(format!("in sync: has all records that were acknowledged since the unclean election in epoch {epoch}"));
         } else if in_sync {
             reasons.push("in sync: has all acknowledged records".to_owned());
         } else if is_unverified {

@@ -47,7 +47,7 @@ pub enum NoteReason {
     NotMirrored { cause: String },
     /// The group still has consumers at the source. Only a full sync pass finds this.
     HasMembers,
-    /// So many ACLs of the source deny Write to all users, as those of `link promote --fence-source` do.
+    /// So many ACLs of the source deny Write to all users, as those of `link promote` do.
     FencesNotCopied(usize),
     /// A sentence that is only shown.
     Other(String),

@@ -22,6 +22,18 @@ pub fn is_shared(principal: &str) -> bool {
     principal.starts_with(ROLE) || principal.starts_with(GROUP)
 }
 
+/// The names of the roles that have Deny ACLs among `acls`, and no others.
+pub fn restricting_roles(acls: impl Iterator<Item = AclBinding>) -> BTreeSet<String> {
+    let mut only_denies = BTreeMap::new();
+    for acl in acls {
+        if let Some(role) = acl.principal.strip_prefix(ROLE) {
+            *only_denies.entry(role.to_owned()).or_insert(true) &=
+                acl.permission == super::security::AclPermission::Deny;
+        }
+    }
+    only_denies.into_iter().filter(|it| it.1).map(|it| it.0).collect()
+}
+
 /// The row of the role that its key names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role;

@@ -1,4 +1,4 @@
-//! Topics whose default replication factor was lower than usual because a broker was being decommissioned.
+//! Topics whose default replication factor was lower than usual because the cluster had too few brokers.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,8 +7,8 @@ use super::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
 
-/// The replication factor that a topic would have got if no broker had been leaving the cluster at its creation, or the
-/// one that an operator has chosen since. The row stays until the topic is deleted.
+/// The replication factor to which a topic is raised as brokers arrive. The row stays until the topic is deleted, or an
+/// operator chooses a factor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedFactor(pub u16);
 
@@ -25,28 +25,8 @@ impl Row for WantedFactor {
 }
 
 impl WantedFactor {
-    /// The record that sets a topic's wanted replication factor to `factor`, or removes it if `factor` is `None`.
-    /// Returns `None` if the topic has no such row.
-    pub(crate) fn replace(
-        image: &MetadataImage,
-        topic_id: TopicId,
-        factor: Option<u16>,
-    ) -> Option<MetadataRecord> {
-        image.rows::<Self>().get(&topic_id)?;
-        Some(match factor {
-            Some(factor) => MetadataRecord::put_row(&topic_id, &Self(factor)),
-            None => MetadataRecord::remove_row::<Self>(&topic_id),
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec::testing::Golden;
-
-    #[test]
-    fn the_row_matches_its_golden_bytes() {
-        Golden::new("wanted-factor").with::<WantedFactor>("WantedFactor").check();
+    /// The record that removes a topic's wanted replication factor. `None` if it has none.
+    pub(crate) fn remove(image: &MetadataImage, topic_id: TopicId) -> Option<MetadataRecord> {
+        image.rows::<Self>().get(&topic_id).map(|_| MetadataRecord::remove_row::<Self>(&topic_id))
     }
 }

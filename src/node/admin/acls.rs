@@ -66,9 +66,7 @@ pub(super) async fn add(
     if acls.is_empty() {
         return Err(Problem::bad_request("`acls` is empty: there is nothing to add"));
     }
-    if let Some(mistake) =
-        Review::from_iter(acls.iter().map(names::new_acl)).first(&[Concern::Malformed])
-    {
+    if let Some(mistake) = Review::from_iter(acls.iter().map(names::new_acl)).mistake() {
         return Err(Problem::bad_request(mistake));
     }
     let change = call.cluster.add_acls(&call.context, acls.into_iter().collect(), dry_run).await?;

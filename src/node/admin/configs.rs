@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::call::Call;
-use super::input::{Body, Change, Filtered, Query, contains};
+use super::input::{Body, Change, Consent, Filtered, Query, contains};
 use super::output::{Json, NoContent, Reply, listing};
 use super::problem::Problem;
 use crate::cluster::configs::ShownConfig;
@@ -29,31 +29,38 @@ pub(super) struct AlterBody {
     validate_only: bool,
 }
 
-/// Converts the request into config operations. The flag is true if they are only to be
-/// validated (a dry run).
+/// The input of a config change that can delete records.
+type Alteration = (Body<AlterBody>, Query<Consent>);
+
+/// Converts the request into config operations. Sets `dry_run` if the body asks only for validation.
 fn operations(
-    (Body(body), Query(query)): Change<AlterBody>,
-) -> Result<(Vec<(String, ConfigOperation)>, bool), Problem> {
+    body: AlterBody,
+    dry_run: &mut bool,
+) -> Result<Vec<(String, ConfigOperation)>, Problem> {
+    *dry_run |= body.validate_only;
     if body.configs.is_empty() {
         return Err(Problem::bad_request("`configs` is empty: there is nothing to change"));
     }
     let operations = (body.configs.into_iter())
         .map(|(key, value)| (key, value.map_or(ConfigOperation::Delete, ConfigOperation::Set)));
-    Ok((operations.collect(), body.validate_only || query.dry_run))
+    Ok(operations.collect())
 }
 
 /// Alters a topic's configs and returns the topic's view, or `None` if the caller may
 /// not describe the topic.
 pub(super) async fn alter_topic(
     call: Call,
-    change: Change<AlterBody>,
+    (Body(body), Query(mut consent)): Alteration,
 ) -> Result<Option<Json<TopicView>>, Problem> {
-    let (typed, dry_run) = operations(change)?;
+    let typed = operations(body, &mut consent.dry_run)?;
     let topic = ConfigResource::Topic(call.name.as_str().into());
     let plan =
-        Box::pin(call.cluster.review_configs(&call.context, &topic, &typed, dry_run)).await?;
+        Box::pin(call.cluster.review_configs(&call.context, &topic, &typed, consent.dry_run))
+            .await?;
+    let only_checks = consent.intent().only_checks(&plan.review);
     let mut view =
-        call.node.alter_topic(&call.context, &call.name, plan.operations, dry_run).await?;
+        call.node.alter_topic(&call.context, &call.name, plan.operations, only_checks).await?;
+    consent.covers(&plan.review)?;
     if let Some(view) = &mut view {
         view.warning = plan.review.first(&[Concern::InternalTopic]).map(str::to_owned);
         view.warnings = plan.review.texts();
@@ -78,29 +85,32 @@ pub(super) struct ConfigWarnings {
 /// the path names none.
 pub(super) async fn alter_brokers(
     call: Call,
-    (change, Query(wanted)): (Change<AlterBody>, Query<WithWarnings>),
+    ((Body(body), Query(mut consent)), Query(wanted)): (Alteration, Query<WithWarnings>),
 ) -> Result<Option<Json<ConfigWarnings>>, Problem> {
-    let (typed, dry_run) = operations(change)?;
+    let typed = operations(body, &mut consent.dry_run)?;
     let id = Some(call.name.as_str()).filter(|id| !id.is_empty());
     // `alter_brokers` refuses an id that names no broker.
     let resource = id
         .and_then(|it| it.parse().ok())
         .map_or(ConfigResource::Cluster, |it| ConfigResource::Broker(NodeId(it)));
     let plan =
-        Box::pin(call.cluster.review_configs(&call.context, &resource, &typed, dry_run)).await?;
-    call.node.alter_brokers(&call.context, id, plan.operations, dry_run).await?;
+        Box::pin(call.cluster.review_configs(&call.context, &resource, &typed, consent.dry_run))
+            .await?;
+    let only_checks = consent.intent().only_checks(&plan.review);
+    call.node.alter_brokers(&call.context, id, plan.operations, only_checks).await?;
+    consent.covers(&plan.review)?;
     Ok(wanted.warnings.then(|| Json(ConfigWarnings { warnings: plan.review.texts() })))
 }
 
 pub(super) async fn alter_group(
     call: Call,
-    change: Change<AlterBody>,
+    (Body(body), Query(mut query)): Change<AlterBody>,
 ) -> Result<NoContent, Problem> {
-    let (typed, dry_run) = operations(change)?;
+    let typed = operations(body, &mut query.dry_run)?;
     let group = ConfigResource::Group(call.name.as_str().into());
     // Group configs have bounds instead of warnings, so this only converts units.
     let plan = Box::pin(call.cluster.review_configs(&call.context, &group, &typed, false)).await?;
-    call.node.alter_resource(&call.context, group, plan.operations, dry_run).await?;
+    call.node.alter_resource(&call.context, group, plan.operations, query.dry_run).await?;
     Ok(NoContent)
 }
 

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::call::Call;
-use super::input::{Body, Change, DryRun, Query};
+use super::input::{Body, Consent, Query};
 use super::output::{Json, NoContent, Reply};
 use super::problem::Problem;
 use crate::cluster::deleted::{DeletedList, Selection, UndeleteRequest, Undeleted};
@@ -53,18 +53,22 @@ pub(super) struct UndeletedTopic {
 
 pub(super) async fn undelete(
     call: Call,
-    (Body(Undeletion { name, replace }), Query(DryRun { dry_run })): Change<Undeletion>,
+    (Body(Undeletion { name, replace }), Query(consent)): (Body<Undeletion>, Query<Consent>),
 ) -> Reply<UndeletedTopic> {
-    let request = UndeleteRequest { selection: selection(&call)?, name, replace, dry_run };
+    let request = UndeleteRequest { selection: selection(&call)?, name, replace };
     let (mut topics, review) =
-        Box::pin(call.cluster.undelete_topics(&call.context, &request)).await?;
+        Box::pin(call.cluster.undelete_topics(&call.context, &request, consent.intent())).await?;
+    consent.covers(&review)?;
     Ok(Json(UndeletedTopic { topic: topics.remove(0), warnings: review.texts() }))
 }
 
 pub(super) async fn purge(
     call: Call,
-    Query(DryRun { dry_run }): Query<DryRun>,
+    Query(consent): Query<Consent>,
 ) -> Result<NoContent, Problem> {
-    Box::pin(call.cluster.purge_topics(&call.context, &selection(&call)?, dry_run)).await?;
+    let (_, review) =
+        Box::pin(call.cluster.purge_topics(&call.context, &selection(&call)?, consent.intent()))
+            .await?;
+    consent.covers(&review)?;
     Ok(NoContent)
 }

@@ -152,7 +152,7 @@ fn changing_deleting_and_draining() {
     let node = FakeNode::new();
     let body = r#"{"configs": {"segment.bytes": "1048576", "segment.ms": null}}"#;
     assert_eq!(send(&node, "PATCH", "/v1/topics/orders", body).status, 200);
-    assert_eq!(send(&node, "DELETE", "/v1/topics/orders", "").status, 204);
+    assert_eq!(send(&node, "DELETE", "/v1/topics/orders?force=true", "").status, 204);
     assert_eq!(send(&node, "POST", "/v1/brokers/2/drain", "").json()["node_id"], 2);
 
     let asked = node.asked.lock();

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a parameter or body that the handler does not take is refused, never ignored.
 
+use hyper::StatusCode;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Deserialize;
@@ -11,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::body::RequestBody;
 use super::openapi::Description;
 use super::problem::Problem;
+use crate::service::review::{Intent, Review};
 use crate::types::nearest;
 
 pub(super) trait Input: Sized + Send + 'static {
@@ -191,6 +193,31 @@ pub(super) struct DryRun {
     /// If true, validates the request and shows its effect, but changes nothing.
     #[serde(default)]
     pub(super) dry_run: bool,
+}
+
+/// The query parameters of a change that can delete records.
+#[derive(Debug, Clone, Copy, Deserialize, JsonSchema)]
+pub(super) struct Consent {
+    /// If true, validates the request and shows its effect, but changes nothing.
+    #[serde(default)]
+    pub(super) dry_run: bool,
+    /// If true, the change is made even if it loses records. Otherwise such a change gets status 409.
+    #[serde(default)]
+    force: bool,
+}
+
+impl Consent {
+    pub(super) fn intent(self) -> Intent {
+        Intent::of(self.dry_run, self.force)
+    }
+
+    /// Fails if `review` has a loss that the caller has not confirmed.
+    pub(super) fn covers(self, review: &Review) -> Result<(), Problem> {
+        self.intent().obstacle(review).map_or(Ok(()), |loss| {
+            let detail = format!("{loss}; nothing was changed; add ?force=true to go on");
+            Err(Problem::new(StatusCode::CONFLICT, detail))
+        })
+    }
 }
 
 /// The input of a route that changes something: a JSON body and the `dry_run` query parameter.

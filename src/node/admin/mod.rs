@@ -28,6 +28,7 @@ mod input;
 mod links;
 mod loggers;
 mod logins;
+mod losses;
 mod memory;
 mod metric_names;
 mod moves;

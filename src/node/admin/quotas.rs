@@ -13,7 +13,7 @@ use super::problem::Problem;
 use crate::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
 use crate::metadata::security::{QuotaEntity, QuotaKey};
 use crate::security::quota::Subject;
-use crate::service::review::{Concern, names};
+use crate::service::review::names;
 
 /// A quota entity, given as query parameters.
 #[derive(Deserialize, JsonSchema)]
@@ -85,7 +85,7 @@ pub(super) async fn set(
 ) -> Reply<QuotaUpdate> {
     let parts = body.entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()));
     let entity = required(QuotaEntity::from_parts(parts).map_err(Problem::bad_request)?)?;
-    if let Some(mistake) = names::quota_entity(&entity).first(&[Concern::Malformed]) {
+    if let Some(mistake) = names::quota_entity(&entity).mistake() {
         return Err(Problem::bad_request(mistake));
     }
     let values = body.quotas.iter().map(|(name, amount)| match amount {

@@ -10,7 +10,7 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, clients, cluster, configs, deleted_topics, groups, health, links, loggers, moves, operations, protections, quotas, records, roles, subjects,
+    acls, brokers, clients, cluster, configs, deleted_topics, groups, health, links, loggers, losses, moves, operations, protections, quotas, records, roles, subjects,
     topic_limits, topics, users,
 };
 use crate::net::BoxFuture;
@@ -193,12 +193,13 @@ routes! {
     POST "/v1/users" CreateUser users::create, "Creates a SCRAM user";
     GET "/v1/users/{user}" User users::describe, "The mechanisms of a SCRAM user";
     PATCH "/v1/users/{user}" SetPassword users::set_password, "Changes the password of a SCRAM user";
-    DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials, and closes its connections; its ACLs, roles and quotas stay";
+    DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials, and closes its connections; its ACLs and quotas stay";
     DELETE "/v1/users/{user}/logins" EndLogins super::logins::end_all, "Ends all console logins of a user; when this returns, no live broker accepts them";
 
     GET "/v1/deleted-topics" DeletedTopics deleted_topics::list, "Lists the deleted topics that can still be undeleted";
     POST "/v1/deleted-topics/{id}/undelete" UndeleteTopic deleted_topics::undelete, "Brings a deleted topic back, with its records, configs and group offsets";
     DELETE "/v1/deleted-topics/{id}" PurgeTopic deleted_topics::purge, "Removes a deleted topic for good";
+    DELETE "/v1/losses" ConfirmLosses losses::confirm, "Confirms the recorded losses of records and metadata, which ends their condition";
     GET "/v1/protections" Protections protections::list, "Lists the protected topics and prefixes";
     POST "/v1/protections" Protect protections::add, "Protects a topic or a prefix against deletion, trims and a shorter retention";
     DELETE "/v1/protections" Unprotect protections::remove, "Removes a protection";

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use hyper::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::call::Call;
 use super::configs::{ConfigWarnings, WithWarnings};
-use super::input::{Body, Change, DryRun, Filtered, Query, contains};
+use super::input::{Body, Change, Consent, DryRun, Filtered, Query, contains};
 use super::output::{Created, Json, Reply, listing};
 use super::problem::Problem;
 use super::records::position;
@@ -22,7 +21,7 @@ use crate::cluster::topics::PartitionIncrease;
 use crate::cluster::trim::{Trim, TrimRequest};
 use crate::cluster::usage::period_ms;
 use crate::service::inventory::{CreatedView, PartitionView, TopicSummary, TopicView};
-use crate::service::review::{Concern, Review, names};
+use crate::service::review::Intent;
 use crate::types::{NodeId, TopicId};
 
 listing!(TopicList { topics: TopicSummary });
@@ -161,10 +160,7 @@ view.warnings = call.cluster.review_new_topic(&call.context, &view.name, &typed,
 }
 
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct Force {
-    /// Also delete an internal topic, and with it all groups or all transactions.
-    #[serde(default)]
-    force: bool,
+pub(super) struct Permanence {
     /// Remove the records now, so that the deletion cannot be undone.
     #[serde(default)]
     permanent: bool,
@@ -172,23 +168,16 @@ pub(super) struct Force {
 
 pub(super) async fn delete(
     call: Call,
-    ((Query(Force { force, permanent }), Query(wanted)), Query(DryRun { dry_run })): ((Query<Force>, Query<WithWarnings>), Query<DryRun>),
+    ((Query(Permanence { permanent }), Query(wanted)), Query(consent)): ((Query<Permanence>, Query<WithWarnings>), Query<Consent>),
 ) -> Result<Option<Json<ConfigWarnings>>, Problem> {
-    let internal = names::deleted_topic(&call.name);
-    let risk = internal.first(&[Concern::InternalTopic]).filter(|_| !force);
-    let names = vec![call.name.clone()];
-    let request = DeleteRequest { names, if_exists: false, permanent, dry_run: dry_run || risk.is_some() };
-    let warnings = if wanted.warnings && risk.is_none() {
-        let (deletion, plans) = Box::pin(call.cluster.review_and_delete_topics(&call.context, request)).await?;
-        Some([Review::from_iter(plans.into_iter().map(|it| it.review)).texts(), deletion.still_kept].concat())
-    } else {
+    let request = DeleteRequest { names: vec![call.name.clone()], if_exists: false, permanent, dry_run: consent.dry_run };
+    if !wanted.warnings && consent.intent() != Intent::Unconfirmed {
         Box::pin(call.cluster.delete_topics(&call.context, request)).await?;
-        None
-    };
-    if let Some(risk) = risk {
-        return Err(Problem::new(StatusCode::CONFLICT, format!("{risk}; add ?force=true to delete it")));
+        return Ok(None);
     }
-    Ok(warnings.map(|warnings| Json(ConfigWarnings { warnings })))
+    let (deletion, review) = Box::pin(call.cluster.review_and_delete_topics(&call.context, request, consent.intent())).await?;
+    consent.covers(&review)?;
+    Ok(wanted.warnings.then(|| Json(ConfigWarnings { warnings: [review.texts(), deletion.still_kept].concat() })))
 }
 
 #[derive(Deserialize, JsonSchema)]

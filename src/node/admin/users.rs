@@ -101,7 +101,7 @@ pub(super) async fn create(
     call: Call,
     (Body(body), Query(DryRun { dry_run })): Change<CreateUser>,
 ) -> Result<Created<UserView>, Problem> {
-    if let Some(mistake) = names::new_user(&body.name).first(&[Concern::Malformed]) {
+    if let Some(mistake) = names::new_user(&body.name).mistake() {
         return Err(Problem::bad_request(mistake));
     }
     let password = body.credential.checked(&call)?;
@@ -130,6 +130,9 @@ pub(super) async fn set_password(
 pub(super) struct Deletion {
     /// Deletes only the credential for this SCRAM mechanism.
     mechanism: Option<Mechanism>,
+    /// Leaves the name in its roles, for a user that is created again.
+    #[serde(default)]
+    keep_roles: bool,
     /// Allows callers to delete their own user.
     #[serde(default)]
     force: bool,
@@ -141,7 +144,14 @@ pub(super) async fn delete(
 ) -> Reply<UserView> {
     let (mechanism, names) = (query.mechanism.map(Into::into), [call.name.as_str()]);
     let review = Review::from_iter(
-        Box::pin(call.cluster.review_user_deletion(&call.context, &names, mechanism, None)).await,
+        Box::pin(call.cluster.review_user_deletion(
+            &call.context,
+            &names,
+            mechanism,
+            None,
+            query.keep_roles,
+        ))
+        .await,
     );
     if let Some(risk) = review.first(&[Concern::Lockout]).filter(|_| !query.force) {
         return Err(Problem::new(
@@ -155,7 +165,9 @@ pub(super) async fn delete(
                 .check_user_edit(&call.context, &call.name, UserEdit::Delete(mechanism))
                 .await?
         }
-        false => call.cluster.delete_user(&call.context, &call.name, mechanism).await?,
+        false => {
+            call.cluster.delete_user(&call.context, &call.name, mechanism, query.keep_roles).await?
+        }
     };
     Ok(Json(UserView { warnings: [review.texts(), view.warnings].concat(), ..view }))
 }

@@ -58,7 +58,9 @@ impl Reader<'_> {
             [ADMIN_MECHANISMS, OIDC_ISSUER].iter().any(|it| !self.text(it).is_empty());
         let text = self.text(ADMIN_ANONYMOUS);
         let reason = match text.to_ascii_lowercase().as_str() {
-            "" if has_authorizer || has_own_logins => return Anonymous::Nowhere,
+            "" if has_authorizer || has_own_logins || self.requires_logins(topology) => {
+                return Anonymous::Nowhere;
+            }
             "" if has_sasl => return Anonymous::Loopback,
             "true" | "loopback" if has_authorizer => format!(
                 "with {AUTHORIZER}, the admin port always requires a login; {ADMIN_OPEN_METRICS}=true opens /metrics"
@@ -80,6 +82,9 @@ mod tests {
 
     const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer super.users=User:ANONYMOUS";
     const SASL: &str = "listeners=PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
+    const ONLY_SASL: &str = "listeners=SASL_PLAINTEXT://127.0.0.1:2 sasl.enabled.mechanisms=SCRAM-SHA-256 \
+        listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule\t\
+        required\tusername=\"n\"\tpassword=\"p\";";
     const EXPOSED: &str = "admin.listener=0.0.0.0:3 advertised.admin.listener=localhost:3";
 
     fn access(settings: &[&str]) -> Result<Access, Problems> {
@@ -97,6 +102,8 @@ mod tests {
         for (settings, expected) in [
             (&[][..], Anonymous::Everywhere),
             (&[SASL, EXPOSED], Anonymous::Loopback),
+            (&[ONLY_SASL], Anonymous::Nowhere),
+            (&[ONLY_SASL, "admin.anonymous=loopback"], Anonymous::Loopback),
             (&[SASL, EXPOSED, "allow.unauthenticated.listeners=true"], Anonymous::Loopback),
             (&[SASL, "admin.anonymous=FALSE"], Anonymous::Nowhere),
             (&[SASL, "admin.anonymous=true"], Anonymous::Everywhere),

@@ -1,7 +1,7 @@
 //! Security between nodes: the TLS and SASL settings with which this node connects to others, and what its
 //! listeners require of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::keys::*;
@@ -10,6 +10,7 @@ use super::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, NodeSasl};
 use super::{NamedListener, NodeTls, Problems, Texts, Topology};
 use crate::net::Dial;
 use crate::net::tls::Tls;
+use crate::security::acl::AclSettings;
 use crate::security::node_principals::NodePrincipals;
 use crate::security::sasl::{Authenticator, ClientLogin, Mechanism, Settings};
 use crate::types::listener::{ListenerName, SecurityProtocol};
@@ -30,6 +31,9 @@ pub(crate) struct PeerSecurity {
     pub(crate) by_listener: BTreeMap<ListenerName, Dial>,
     /// The controller and inter-broker listeners that authenticate.
     pub(crate) listeners: BTreeMap<ListenerName, PeerListener>,
+    /// The listeners that admit no other node, because they cannot authenticate one, and it would bypass the authorizer.
+    /// Only a node that is configured to be alone has any.
+    pub(crate) closed: BTreeSet<ListenerName>,
     /// True if other nodes may send replication traffic to the inter-broker listener instead of the
     /// controller listener.
     pub(crate) serves_diverted: bool,
@@ -123,7 +127,7 @@ impl Loader<'_> {
         }
         let shared = inter_broker.filter(|it| topology.is_shared(it) || security.serves_diverted);
         for listener in topology.peers.iter().chain(shared) {
-            self.review(listener, &mut security);
+            self.review(listener, &mut security)?;
         }
         Ok(security)
     }
@@ -217,10 +221,18 @@ impl Loader<'_> {
         Ok(of_nodes)
     }
 
-    /// Reports the ways in which a client could act as a node on a listener that serves nodes.
-    fn review(&self, listener: &NamedListener, security: &mut PeerSecurity) {
+    /// Returns true if the settings name no node but this one.
+    fn is_alone(&self) -> bool {
+        let (roles, quorum) = (self.topology.roles, &self.topology.quorum);
+        roles == Roles::Combined
+            && quorum.bootstrap_servers.is_empty()
+            && quorum.voters.iter().all(|(id, _)| self.text(NODE_ID).parse() == Ok(id.0))
+    }
+
+    /// Reports the ways in which a client could act as a node on a listener that serves nodes. If the authorizer would
+    /// deny that client, the listener is closed on a lone node, and the settings are refused on any other.
+    fn review(&self, listener: &NamedListener, security: &mut PeerSecurity) -> Result<(), String> {
         let name = &listener.name;
-        let has_authorizer = !self.text("authorizer.class.name").is_empty();
         let remedy = match security.listeners.get(name) {
             _ if self.topology.accepts_plaintext(name) => {
                 format!("finish the roll to {CONTROLLER_PLAINTEXT}=refuse")
@@ -239,9 +251,30 @@ impl Loader<'_> {
                          use SCRAM, or SASL_SSL with ssl.endpoint.identification.algorithm=https"
                     ));
                 }
-                return;
+                return Ok(());
             }
         };
+        // Invalid settings of the authorizer are reported where they are read for use.
+        let authorizer = AclSettings::parse(|key| Some(self.text(key))).ok().flatten();
+        let has_authorizer = authorizer.is_some();
+        if authorizer.is_some_and(|it| !it.allow_if_no_acl && !it.is_super_user("User:ANONYMOUS")) {
+            let cause = format!(
+                "listener {name} ({}) does not authenticate other nodes, so any caller could join the cluster and \
+                 bypass every ACL",
+                listener.addresses.bind
+            );
+            let remedy = format!("{remedy} (docs/securing-a-cluster.md)");
+            if !self.is_alone() || self.topology.accepts_plaintext(name) {
+                return Err(format!(
+                    "{cause}; {remedy}, or add User:ANONYMOUS to super.users if every such caller is trusted"
+                ));
+            }
+            security
+                .notes
+                .push(format!("no other node is admitted: {cause}; for a cluster, {remedy}"));
+            security.closed.insert(name.clone());
+            return Ok(());
+        }
         security.is_open = true;
         let authenticates =
             self.sasl.all().next().is_some() || self.tls.all().any(|it| it.asks_for_certificates());
@@ -257,6 +290,7 @@ impl Loader<'_> {
                 listener.addresses.bind
             ));
         }
+        Ok(())
     }
 }
 

@@ -37,6 +37,13 @@ fn settings_that_cannot_take_effect_stop_the_start() {
         (&[SCRAM, "controller.listener.plaintext=accept", remote], ALLOW_UNAUTHENTICATED),
         (&[SCRAM, "peer.principals=node"], "peer.principals=node: \"node\" is not User:NAME"),
         (&[SCRAM, BROKER, "peer.listener=localhost:9192"], "must use its inter-broker listener"),
+        (&[SCRAM, BROKER, AUTHORIZER], "listener A (127.0.0.1:9092) does not authenticate"),
+        (&[OPEN, AUTHORIZER, "controller.quorum.voters=2@localhost:1"], "bypass every ACL"),
+        (
+            &[OPEN, AUTHORIZER, "controller.quorum.bootstrap.servers=localhost:1"],
+            "bypass every ACL",
+        ),
+        (&[SCRAM, AUTHORIZER, "controller.listener.plaintext=accept"], "finish the roll"),
     ] {
         let error = load(parts).expect_err(expected).to_string();
         assert!(error.contains(expected), "{error}");
@@ -47,8 +54,9 @@ fn settings_that_cannot_take_effect_stop_the_start() {
 fn a_listener_that_undermines_the_others_is_reported() {
     assert_eq!(load(&[OPEN]).unwrap() + &load(&[SCRAM, AUTHORIZER]).unwrap(), "");
     for (parts, expected) in [
-        (&[OPEN, AUTHORIZER][..], "bypassing every ACL"),
-        (&[SCRAM, BROKER, AUTHORIZER], "INSECURE: listener A"),
+        (&[OPEN, AUTHORIZER][..], "no other node is admitted"),
+        (&[OPEN, AUTHORIZER, "allow.everyone.if.no.acl.found=true"], "bypassing every ACL"),
+        (&[SCRAM, BROKER, AUTHORIZER, "super.users=User:ANONYMOUS"], "INSECURE: listener A"),
         (&[SCRAM, "controller.listener.plaintext=accept"], "finish the roll"),
         (&[SCRAM, "peer.principals=User:*"], "every caller"),
     ] {

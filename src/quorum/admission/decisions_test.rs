@@ -100,6 +100,19 @@ fn a_peer_that_stayed_up_spares_the_grace_unless_this_log_is_known_to_be_stale()
 }
 
 #[test]
+fn a_log_that_is_known_to_be_stale_votes_only_with_all_voters() {
+    let (check, absent) = (&mut VotingCheck::default(), vec![NodeId(3)]);
+    let scene = Scene::new([1, 2, 3]).with(2, Report { asker_stored: Some(11), ..report(12) });
+    for after in [AT_ONCE, 100 * GRACE] {
+        assert_eq!(scene.voting(check, after), Voting::Stale { absent: absent.clone() });
+    }
+    let scene = Scene::new([1, 2, 3]).with(2, report(12));
+    assert_eq!(scene.voting(check, 200 * GRACE), Voting::Stale { absent });
+    let voting = scene.with(3, report(20)).voting(check, 200 * GRACE);
+    assert_eq!(voting, Voting::Votes { floor: at(20), absent: vec![] });
+}
+
+#[test]
 fn a_committed_entry_binds_after_its_reporter_is_gone() {
     let leader = Report { has_lease: true, committed: at(20), ..report(21) };
     let check = &mut VotingCheck::default();

@@ -166,7 +166,8 @@ impl Admission {
         }
         self.report_rollback(&view);
         node.gate.update(|state| {
-            (state.follows, state.may_join) = (true, self.address.is_vetted);
+            let follows = before.has_caught_up || !matches!(voting, Voting::Stale { .. });
+            (state.follows, state.may_join) = (follows, self.address.is_vetted);
             state.cluster_has_log |= view.peers().any(|peer| peer.report.last.is_some());
             state.answering = view.answers().map(|(address, _)| address.clone()).gather();
             state.listed = view.seats().iter().map(|(disk, it)| (*disk, it.peer.clone())).gather();
@@ -281,6 +282,19 @@ impl Admission {
                 let reason = format!(
                     "no active controller yet: waiting up to {GRACE:?} for voters {absent}, which may have newer metadata"
                 );
+                (false, None, Some(reason))
+            }
+            Voting::Stale { absent } => {
+                let reason = format!(
+                    "no active controller: the metadata of node {} is an old copy, so it cannot vote without voters {}, \
+                     which may have the only copy of later changes; start them, or {RECOVERY_ADVICE}",
+                    view.node_id,
+                    list(&absent)
+                );
+                if self.logged != reason {
+                    self.logged.clone_from(&reason);
+                    warn!(reason, "waiting for absent voters before an election");
+                }
                 (false, None, Some(reason))
             }
             Voting::Votes { floor, absent } => {

@@ -29,6 +29,11 @@ pub(super) enum Voting {
     Awaits {
         absent: Vec<NodeId>,
     },
+    /// This node's log has lost entries, so it counts as an empty disk, and the others present are no majority. It
+    /// does not follow either, because that would give a deposed leader its majority.
+    Stale {
+        absent: Vec<NodeId>,
+    },
     Votes {
         floor: Option<Position>,
         absent: Vec<NodeId>,
@@ -39,6 +44,8 @@ pub(super) enum Voting {
 pub(super) struct VotingCheck {
     /// The newest committed entry that any voter has reported. Candidates must have it, even after that voter is gone.
     committed: Option<Position>,
+    /// True once a peer has known of an entry that this node's log has lost, even after that peer is gone.
+    is_stale: bool,
     waiting_since: Option<Instant>,
 }
 
@@ -55,6 +62,7 @@ impl VotingCheck {
             })
         };
         self.committed = voters().map(|peer| peer.report.committed).fold(self.committed, Ord::max);
+        self.is_stale |= view.lost_entry().is_some();
         if view.leader().is_some() {
             self.waiting_since = None;
             return Voting::Abstains;
@@ -69,6 +77,11 @@ impl VotingCheck {
             self.waiting_since = None;
             return Voting::Votes { floor, absent };
         }
+        // The entries that this node has lost may be committed, and known only to the absent voters.
+        let others = voters().count();
+        if self.is_stale && others <= absent.len() + 1 {
+            return Voting::Stale { absent };
+        }
         if !view.has_majority() && !was_asked {
             return Voting::Abstains;
         }
@@ -77,7 +90,7 @@ impl VotingCheck {
         let is_failover = view.has_majority()
             && voters().any(|peer| peer.report.stayed_up)
             && !voters().any(|peer| peer.report.is_leader)
-            && view.lost_entry().is_none();
+            && !self.is_stale;
         if is_failover || waited >= GRACE {
             Voting::Votes { floor, absent }
         } else {

@@ -172,6 +172,13 @@ impl Evaluation<'_> {
         }
         let mut named = BTreeMap::new();
         for reference in references.iter_mut().flatten() {
+            // The resolved form of a schema shows what it refers to.
+            if !(self.context.is_visible)(without_context(&reference.subject)?) {
+                return Err(Code::Forbidden.because(format!(
+                    "reference '{}' needs Describe on its subject",
+                    reference.name
+                )));
+            }
             let found = self
                 .state
                 .referenced(reference, false)

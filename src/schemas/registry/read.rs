@@ -74,6 +74,17 @@ impl Evaluation<'_> {
         };
         let version =
             found.map_err(|id| Code::NoSchema.because(format!("Schema {id} not found")))?;
+        let is_shown =
+            |it: &Version| it.schema == version.schema && (self.context.is_visible)(&it.subject);
+        let is_allowed = match id {
+            Id::Number(number) => self.state.with_id(number).any(is_shown),
+            Id::Guid(guid) => self.state.with_guid(guid).any(is_shown),
+        };
+        if !is_allowed {
+            return Err(
+                Code::Forbidden.because("Reading a schema needs Describe on a subject that has it")
+            );
+        }
         if !matches!(view, View::Whole) {
             return self.show(version, view);
         }

@@ -23,15 +23,28 @@ pub struct NativeLogin {
     login: Option<Login>,
     identity: Option<Authenticated>,
     expires_at: Option<Instant>,
+    is_refused: bool,
 }
 
 impl NativeLogin {
     pub fn new(authenticator: Arc<Authenticator>, from: SocketAddr) -> Self {
-        Self { authenticator, from, login: None, identity: None, expires_at: None }
+        Self {
+            authenticator,
+            from,
+            login: None,
+            identity: None,
+            expires_at: None,
+            is_refused: false,
+        }
     }
 
     pub fn authenticated(&self) -> Option<&Authenticated> {
         self.identity.as_ref()
+    }
+
+    /// Whether the server has refused the client, as opposed to the client leaving.
+    pub fn is_refused(&self) -> bool {
+        self.is_refused
     }
 
     /// Returns true if the SASL session has expired, and counts the expiry in the metrics. The caller
@@ -89,6 +102,7 @@ impl LoginServer for NativeLogin {
     ) -> BoxFuture<'a, Result<(SaslReply, Bytes), WireError>> {
         Box::pin(async move {
             self.advance(mechanism, &token).await.map_err(|failure| {
+                self.is_refused = true;
                 let message = failure.message.unwrap_or_default();
                 if failure.is_temporary {
                     WireError::NotReady(message)

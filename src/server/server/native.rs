@@ -88,7 +88,7 @@ async fn serve_calls(
     if let Some(login) = &mut login {
         let before = operations.before_login();
         let accepted = accept_login(&mut reader, &mut writer, login).await;
-        if login.authenticated().is_none() {
+        if login.is_refused() {
             operations.count_failed_login(&context, OWN_CLIENT_ID);
         }
         accepted?;

@@ -16,6 +16,7 @@ use super::deleted_topics::{ListDeletedTopics, MeasureDeletedTopics};
 use super::hanging_calls::{AbortHanging, ListHanging};
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
+use super::key_comparison::CompareKeys;
 use super::link_calls::bridge_8::{AskSourceV1, DescribeLinksV2, InspectSourceV1};
 use super::link_calls::{
     AskSource, CheckTruncation, DescribeLinks, ListMirrorTopics, ReadWriteRules, ReleaseGroup,
@@ -55,6 +56,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CheckAccess>(),
     call::<CheckDeletion>(),
     call::<ReadFacts>(),
+    call::<CompareKeys>(),
     call::<ReadPrefix>(),
     call::<CountHiddenPartitions>(),
     call::<ExplainStreamsGroup>(),

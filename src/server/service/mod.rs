@@ -33,6 +33,7 @@ mod hiding;
 mod history;
 pub mod identity;
 pub mod inventory;
+pub mod key_comparison;
 pub mod link_calls;
 mod loggers;
 pub mod logins;

@@ -9,9 +9,8 @@ use std::time::Duration;
 use futures_util::future::join;
 
 use super::AclOperation::Describe;
-use super::conditions::Observation;
+use super::conditions::{Observation, kinds};
 use super::{RequestContext, Resource, Service};
-use crate::controller::judge::Finding;
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal,
     StopCheck,
@@ -92,25 +91,34 @@ impl Service {
             }
         };
         let blocking = Box::pin(self.faulty_node_beside(node));
-        let (roll, (fault, findings)) = join(calling, blocking).await;
+        let (roll, (fault, links)) = join(calling, blocking).await;
         let Ok(roll) = roll else { return unknown(NO_ANSWER) };
         // The ISRs may have shrunk while a node was waited for.
         let mut check = stop_check(&self.node.image(), &roll, node);
         check.reasons.extend(fault);
         if quorum.leader_id == Some(node) {
-            check.reasons.extend(split_voters(&roll, &findings, node));
+            check.reasons.extend(split_voters(&roll, &links, node));
         }
         check.safe = check.reasons.is_empty();
         Ok(check)
     }
 
-    /// Returns the fault of another node that makes it unsafe to stop `node`, and all node faults that the controller
-    /// has diagnosed. A partly failed node is not fenced, so the metadata alone would count it as a working replica and
+    /// Returns the fault of another node that makes it unsafe to stop `node`, and the broken links between
+    /// nodes. A partly failed node is not fenced, so the metadata alone would count it as a working replica and
     /// voter.
-    async fn faulty_node_beside(&self, node: NodeId) -> (Option<String>, Vec<Finding>) {
+    async fn faulty_node_beside(&self, node: NodeId) -> (Option<String>, Vec<BrokenLink>) {
         let Some(monitor) = &self.policy.monitor else { return (None, Vec::new()) };
         match monitor.stop_blockers(node).await {
-            Ok((blockers, findings)) => (other_fault(&blockers, node), findings),
+            Ok((mut blockers, findings)) => {
+                let splits = blockers.extract_if(.., |it| it.kind.is(&kinds::VOTERS_SPLIT));
+                let mut links = Vec::from_iter(
+                    splits.filter_map(|it| Some((it.nodes.try_into().ok()?, it.cause))),
+                );
+                for it in findings.iter().filter(|it| it.symptom == Symptom::BrokenLink) {
+                    links.extend(it.peers.iter().map(|peer| ([it.node, *peer], it.cause.clone())));
+                }
+                (other_fault(&blockers, node), links)
+            }
             Err(unknown) => (Some(unknown), Vec::new()),
         }
     }
@@ -144,16 +152,16 @@ impl Service {
     }
 }
 
+/// Two nodes of which one cannot reach the other, and the cause.
+type BrokenLink = ([NodeId; 2], String);
+
 /// Returns a reason not to stop the active controller if, because of broken links, none of the other voters could reach
 /// a majority and be elected.
-fn split_voters(roll: &RollCall, findings: &[Finding], controller: NodeId) -> Option<String> {
+fn split_voters(roll: &RollCall, links: &[BrokenLink], controller: NodeId) -> Option<String> {
     let others = roll.voters.iter().filter(|(id, absence)| *id != controller && absence.is_none());
     let others = Vec::from_iter(others.map(|(id, _)| *id));
-    let broken_link = |a: NodeId, b: NodeId| {
-        let from = |it: &Finding, node, peer| it.node == node && it.peers.contains(&peer);
-        let mut links = findings.iter().filter(|it| it.symptom == Symptom::BrokenLink);
-        links.find(|it| from(it, a, b) || from(it, b, a))
-    };
+    let broken_link =
+        |a: NodeId, b: NodeId| links.iter().find(|it| it.0 == [a, b] || it.0 == [b, a]);
     let can_win = |candidate: &NodeId| {
         let reached = others.iter().filter(|it| broken_link(*candidate, **it).is_none());
         reached.count() > roll.voters.len() / 2
@@ -162,7 +170,7 @@ fn split_voters(roll: &RollCall, findings: &[Finding], controller: NodeId) -> Op
         return None;
     }
     let link = others.iter().find_map(|a| others.iter().find_map(|b| broken_link(*a, *b)))?;
-    Some(format!("the other voters could not elect a controller: {}", link.cause))
+    Some(format!("the other voters could not elect a controller: {}", link.1))
 }
 
 /// Returns advice on the first fault in `blockers` (faults that make stopping a node unsafe) that is not just that of
@@ -286,7 +294,6 @@ mod tests {
     use crate::metadata::PartitionImage;
     use crate::metadata::test_support::{apply, partition, topic_records};
     use crate::quorum::Absence;
-    use crate::service::conditions::kinds;
 
     fn roll(absences: &[Option<Absence>]) -> RollCall {
         let voters = (1..).map(NodeId).zip(absences.iter().copied()).collect();
@@ -326,14 +333,7 @@ mod tests {
 
     #[test]
     fn the_active_controller_may_stop_only_if_the_others_can_elect() {
-        let link = [Finding {
-            node: NodeId(2),
-            symptom: Symptom::BrokenLink,
-            peers: vec![NodeId(3)],
-            is_blamed: false,
-            is_demoted: false,
-            cause: "it is cut".to_owned(),
-        }];
+        let link = [([NodeId(2), NodeId(3)], "it is cut".to_owned())];
         let reason = "the other voters could not elect a controller: it is cut";
         assert_eq!(split_voters(&roll(&[None; 3]), &link, NodeId(1)).unwrap(), reason);
         assert_eq!(split_voters(&roll(&[None; 3]), &link, NodeId(2)), None);

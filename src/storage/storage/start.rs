@@ -91,6 +91,21 @@ pub(super) fn raise_descriptor_limit() {
     }
 }
 
+/// Takes all permissions on a log directory from users outside its group, unless it is shared like `/tmp`. A failure is
+/// only logged: the directory may belong to another user, or its file system may have no modes.
+fn close_to_others(path: &std::path::Path) {
+    use std::os::unix::fs::PermissionsExt;
+    const OTHERS: u32 = 0o007;
+    const STICKY: u32 = 0o1000;
+    let mode = std::fs::metadata(path).map_or(0, |it| it.permissions().mode());
+    if mode & OTHERS != 0
+        && mode & STICKY == 0
+        && let Err(error) = std::fs::set_permissions(path, PermissionsExt::from_mode(mode & !OTHERS))
+    {
+        warn!(path = %path.display(), %error, "cannot close the log directory to other users; use chmod o-rwx");
+    }
+}
+
 /// Takes a directory into possession and reads what it should hold.
 fn open_dir(
     dir: &Arc<LogDir>,
@@ -99,6 +114,7 @@ fn open_dir(
 ) -> Result<(OpenedDir, Expectation)> {
     let path = &dir.path;
     fs::create_dir_all(path)?;
+    close_to_others(path);
     let _ = dir.opened.set(File::open(path).map_err(Error::io("open", path))?);
     let lock_path = path.join(LOCK);
     let lock = fs::open(&lock_path).or_else(|_| fs::open_or_create(&lock_path))?;

@@ -81,7 +81,9 @@ impl Audit<'_> {
             let hole = |from: i64, to: i64| {
                 Some(format!("a consumer of {topic}-{partition} skipped offsets {from}..{to}"))
             };
-            let mut consumer = self.client.consumer(ConsumerConfig::default());
+            let mut consumer = self
+                .client
+                .consumer(ConsumerConfig { committed_only: false, ..ConsumerConfig::default() });
             let start = consumer.assign(topic, partition, StartAt::Earliest).await?;
             if start != 0 {
                 return Ok(hole(0, start));

@@ -57,7 +57,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "TEXT")]
     null_marker: Option<String>,
     /// Which transactional records to read
-    #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationLevel::ReadUncommitted)]
+    #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationLevel::ReadCommitted)]
     isolation_level: IsolationLevel,
     /// Print the key and this separator before each value
     #[arg(long, value_name = "TEXT")]
@@ -147,8 +147,10 @@ async fn execute(args: ConsumeArgs) -> Result<(), Failure> {
     let (admin, topic) = (client.admin(), args.topic.as_str());
     let configs = share_configs(&admin, args.share_group.as_deref()).await;
     let has = |name: &str, value: &str| configs.get(name).map(|it| it == value);
-    let committed_only =
-        has("share.isolation.level", "read_committed").unwrap_or(args.config().committed_only);
+    let committed_only = match args.share_group {
+        Some(_) => has("share.isolation.level", "read_committed") == Some(true),
+        None => args.config().committed_only,
+    };
     let bounds = args.bounds(&admin, committed_only).await?;
     if let Some(group) = &args.group {
         if args.from.is_some() && has_offsets(&admin, group, false, topic).await {

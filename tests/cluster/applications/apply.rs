@@ -120,7 +120,7 @@ kontiki schema get e >got.avsc
 grep -q $'\xd7\x90\xe2\x80\x8f' got.avsc
 kontiki schema check e got.avsc
 for id in '\xe2\x80\x8e' '\xe2\x80\xa8' '\xe2\x80\xae' '\xef\xbb\xbf' '\xc2\xa0'; do
-  kontiki quota set --client-id "$(printf "a$id")" producer_byte_rate=1MB
+  kontiki quota set --yes --client-id "$(printf "a$id")" producer_byte_rate=1MB
 done
 kontiki export >cluster.yaml
 kontiki apply cluster.yaml --prune --check

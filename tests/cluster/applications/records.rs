@@ -19,7 +19,7 @@ kontiki consume a --until-end --output json | kontiki produce b --input json
 kontiki consume b --until-end --output json | diff lines -
 kontiki topic create one --partitions 1
 ends 1 --repartition kontiki produce one --input json --file lines
-kontiki topic config a --set retention.ms=1d
+kontiki topic config --yes a --set retention.ms=1d
 ends 0 --new-timestamps kontiki produce a --input json --file lines
 ends 1 duplicate kontiki produce one --input json <<<'{"value": "x", "value": null}'
 ends 1 'is null' kontiki produce one --input json <<<'{"value": null, "value_decoded": {"json": "1"}}'
@@ -55,7 +55,7 @@ fn a_duration_is_written_the_same_way_everywhere() {
 kontiki topic create t --partitions 1
 echo a | kontiki produce t
 for length in 1w 1.5h 15min 1.5d '1h 30m'; do
-  kontiki topic config t --set "retention.ms=$length" --timeout "$length"
+  kontiki topic config --yes t --set "retention.ms=$length" --timeout "$length"
   same "$(values t --from "$length" --within "$length")" a
   kontiki topic list --unused "$length"
   ends 0 '"a"' http GET "/v1/topics/t/records?from=${length// /%20}"
@@ -64,7 +64,7 @@ same "$(values t --from '2026-01-08 22:10:05.123 +01:00')" a
 ends 0 '"a"' http GET '/v1/topics/t/records?from=2026-01-08%2022:10:05.123%20%2B01:00'
 for wrong in 1M 1,500s; do
   ends 2 'an age' kontiki consume t --from $wrong
-  ends 1 'a duration' kontiki topic config t --set retention.ms=$wrong
+  ends 1 'a duration' kontiki topic config --yes t --set retention.ms=$wrong
 done
 "#,
     );

@@ -84,7 +84,7 @@ fn rule(route: &str) -> (Needs, &'static str) {
         }
         "DELETE /v1/limits" => (Acl(Alter, Cluster, CLUSTER), ""),
         "POST /v1/protections" => (Acl(Alter, Cluster, CLUSTER), r#"{"prefix": "a"}"#),
-        "DELETE /v1/protections" => (Acl(Alter, Cluster, CLUSTER), ""),
+        "DELETE /v1/protections" | "DELETE /v1/losses" => (Acl(Alter, Cluster, CLUSTER), ""),
         "GET /v1/metadata/log" => (Acl(Alter, Cluster, CLUSTER), ""),
         "PATCH /v1/groups/{group}" => (
             Acl(AlterConfigs, Group, "billing"),
@@ -221,6 +221,10 @@ fn target(route: &str) -> String {
             "?principal=User:carol&operation=Read&resource_type=Topic&resource_name=t"
         }
         "GET /v1/metadata/log" => "?contains=orders",
+        "PATCH /v1/brokers"
+        | "PATCH /v1/brokers/{id}"
+        | "PATCH /v1/topics/{name}"
+        | "DELETE /v1/topics/{name}" => "?force=true",
         "DELETE /v1/acls" => "?principal=User:carol",
         "DELETE /v1/quotas" => "?user=carol",
         "DELETE /v1/protections" | "DELETE /v1/limits" => "?prefix=a",

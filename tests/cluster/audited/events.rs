@@ -50,7 +50,7 @@ async fn events_name_the_caller_the_resource_and_the_outcome() {
         alice.create_topic(NewTopic::new("mine")).await.unwrap_err();
     }
     site.client("PLAIN", "mallory").await.unwrap_err();
-    site.http(CONTROLLER, &Caller::user("admin"), "DELETE /v1/topics/orders", "");
+    site.http(CONTROLLER, &Caller::user("admin"), "DELETE /v1/topics/orders?force=true", "");
     site.nodes[BROKER].stop().await;
     let log = site.nodes[CONTROLLER].stop().await.log;
     assert!(

@@ -18,8 +18,9 @@ async fn subjects_follow_the_acls_of_their_topics() {
     for (caller, request, body, status, part) in [
         (&Caller::user("admin"), "POST /subjects/secret-value/versions", schema, 200, r#""id":1"#),
         (&Caller::default(), "GET /schemas/ids/1", "", 401, r#""error_code":401"#),
-        (&alice, "GET /schemas/ids/1", "", 200, "int"),
+        (&alice, "GET /schemas/ids/1", "", 403, "40301"),
         (&alice, "POST /subjects/orders-key/versions", schema, 200, r#""id":1"#),
+        (&alice, "GET /schemas/ids/1", "", 200, "int"),
         (&alice, "GET /subjects", "", 200, r#"["orders-key"]"#),
         (&alice, "GET /schemas/ids/1/subjects", "", 200, r#"["orders-key"]"#),
         (&alice, "GET /subjects/secret-value/versions/1", "", 403, "40301"),

@@ -35,12 +35,18 @@ async fn a_restore_changes_no_config_of_the_topics_in_the_target() {
     let (site, source) = (Site::new(), Server::start(&[]).await);
     let target = Server::start(&[("log.retention.bytes", "9000000000")]).await;
     source.create(topic("clicks")).await;
-    site.ok(&source, "broker config --set log.retention.ms=86400000 --set max.connections=700");
-    site.ok(&source, "broker config --set log.cleaner.delete.retention.ms=5");
-    site.ok(&source, "broker config 1 --set log.retention.bytes=1000 --set log.roll.ms=77000");
-    site.ok(&source, "broker config --set log.cleanup.policy=compact");
+    site.ok(
+        &source,
+        "broker config --yes --set log.retention.ms=86400000 --set max.connections=700",
+    );
+    site.ok(&source, "broker config --yes --set log.cleaner.delete.retention.ms=5");
+    site.ok(
+        &source,
+        "broker config --yes 1 --set log.retention.bytes=1000 --set log.roll.ms=77000",
+    );
+    site.ok(&source, "broker config --yes --set log.cleanup.policy=compact");
     site.ok(&source, "backup create b --topic clicks");
-    site.ok(&target, "broker config --set log.retention.ms=-1 --set max.connections=800");
+    site.ok(&target, "broker config --yes --set log.retention.ms=-1 --set max.connections=800");
     target.create(topic("ledger").config("delete.retention.ms", "9")).await;
     target.client.admin().reset_group_offsets("g", "ledger", &[(0, 0)].into()).await.unwrap();
     let present = async || {
@@ -68,7 +74,7 @@ async fn a_restore_changes_no_config_of_the_topics_in_the_target() {
 async fn a_restore_spares_topics_that_its_user_cannot_see() {
     let (site, source) = (Site::new(), Server::start(&[]).await);
     source.create(topic("clicks")).await;
-    site.ok(&source, "broker config --set log.retention.ms=1000");
+    site.ok(&source, "broker config --yes --set log.retention.ms=1000");
     site.ok(&source, "backup create b");
     for acls in [
         ["ANONYMOUS --operation all --topic clicks", "alice --operation all --topic *"],
@@ -127,7 +133,7 @@ async fn the_defaults_of_every_broker_count() {
         (Site::new(), Server::start(&[]).await, Cluster::start().await);
     let (first, client) = (cluster.bootstrap().remove(0), cluster.client().await);
     let run = |line: &str| site.run(&first, &format!("{line} --timeout 120"), 0).0;
-    run("broker config 3 --set log.retention.ms=1000");
+    run("broker config --yes 3 --set log.retention.ms=1000");
     run("broker config 2 --set log.retention.ms=-1");
     run("topic create kept --assign 0=2,3");
     run("backup create of-three");
@@ -141,7 +147,7 @@ async fn the_defaults_of_every_broker_count() {
     run("restore of-one --topic t");
     assert_eq!(own(&client, "t").await, json!({"retention.ms": "604800000"}));
 
-    run("broker config 2 --set log.retention.ms=604800000");
+    run("broker config --yes 2 --set log.retention.ms=604800000");
     cluster.stop(3).await;
     eventually("broker 3 is fenced", || async {
         let view = client.admin().describe_cluster().await.map_err(|it| it.to_string())?;
@@ -226,7 +232,7 @@ async fn no_partition_is_restored_with_fewer_replicas_than_it_had() {
     })
     .await;
     run("backup create b");
-    run("topic delete t");
+    run("topic delete --yes t");
     assert_eq!(run("restore b --topic t")["topic_details"][0]["replication_factor"], 3);
 }
 

@@ -22,7 +22,7 @@ async fn the_golden_backup_restores() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-1");
     symlink(&golden, site.path("golden")).unwrap();
     assert_eq!(site.run("", "backup verify golden", 0).0["intact"], json!([1, 2]));
-    let plan = site.ok(&target, "restore golden --dry-run --config retention.ms=1");
+    let plan = site.ok(&target, "restore golden --dry-run --config retention.ms=1 --accept-loss");
     assert!(plan["warnings"].to_string().contains("older than retention.ms"), "{plan}");
     let report = site.ok(&target, "restore golden");
     assert!(

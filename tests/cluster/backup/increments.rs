@@ -60,7 +60,7 @@ async fn increments_follow_deleted_trimmed_compacted_and_truncated_topics() {
     let compact =
         "cleanup.policy=compact --set min.cleanable.dirty.ratio=0 --set max.compaction.lag.ms=1";
     source.write("compacted", &["a2", "a3"]).await;
-    site.ok(&source, &format!("topic config compacted --set {compact}"));
+    site.ok(&source, &format!("topic config compacted --yes --set {compact}"));
     source.write("compacted", &["c1"]).await;
     let compacted = records(&[(1, "b1"), (3, "a3"), (4, "c1")]);
     eventually("the topic is compacted", || async {

@@ -33,7 +33,7 @@ async fn a_restore_resumes_between_the_steps_of_a_topic_and_waits_for_its_mutati
     let begun = NewTopic::new("t").partitions(2).config("cleanup.policy", "delete");
     target.create(begun.config("retention.ms", "-1")).await;
     site.refused(&target, "restore b --resume", "another number of partitions");
-    site.ok(&target, "topic config t --set retention.bytes=-1 --set delete.retention.ms=1");
+    site.ok(&target, "topic config --yes t --set retention.bytes=-1 --set delete.retention.ms=1");
     site.ok(&target, "quota set --default-user controller_mutation_rate=20");
     site.ok(&target, "restore b --resume");
     for name in ["t", "u", "v"] {

@@ -32,8 +32,8 @@ for name in '' 'a b'; do ends 1 INVALID_TOPIC restore --topic orders --as "$name
 for said in 'copy (copy of orders)' 'groups read orders: "billing"' 'would restore'; do
   ends 0 "$said" restore --topic orders --as copy --dry-run
 done
-ends 0 'retention.ms=-1: copy' restore --topic orders --as copy --config retention.ms=1 --dry-run
-ends 0 'retention.bytes=-1: copy' restore --topic orders --as copy --config retention.bytes=1 --dry-run
+ends 1 'retention.ms=-1: copy' restore --topic orders --as copy --config retention.ms=1 --dry-run
+ends 1 'retention.bytes=-1: copy' restore --topic orders --as copy --config retention.bytes=1 --dry-run
 same "$(state)" "$before"
 
 ends 0 '"original":"orders"' restore --topic orders --as copy --output json
@@ -63,7 +63,7 @@ kontiki topic create t --partitions 1
 kontiki acl add --user shop --operation read --topic t
 kontiki backup create bk
 ends 0 'copy matches other ACLs than t' restore --as copy
-kontiki topic delete t
+kontiki topic delete --yes t
 [[ $(restore 2>&1) != *warning* ]]
 kontiki acl remove --user shop --yes
 ends 0 'has 1 ACL for these topics that the cluster lacks' restore

@@ -6,7 +6,7 @@ use kontiki_protocol::protocol::kafka::{
 use serde_json::{Value, json};
 
 use crate::harness::{Cluster, eventually, kafka};
-use crate::operations::{command, operate, wait_for};
+use crate::operations::{command, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_broker_costs_no_new_topic_a_replica() {
@@ -44,14 +44,14 @@ async fn a_stopped_broker_costs_no_new_topic_a_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_that_a_cancelled_decommission_has_cost_a_replica_are_named() {
+async fn topics_that_a_cancelled_decommission_has_cost_a_replica_get_it() {
     let cluster = Cluster::start().await;
     command(&cluster, "topic create slow --assign 0=3");
     let file = cluster.directory().join("records");
     std::fs::write(&file, ("x".repeat(100_000) + "\n").repeat(30)).unwrap();
     command(&cluster, &format!("produce slow --file {}", file.display()));
     wait_for(&cluster, "broker decommission 3 --throttle 1", |it| it["operation_id"] == 1).await;
-    for topic in ["accepted", "deleted", "raised"] {
+    for topic in ["deleted", "raised"] {
         assert_eq!(command(&cluster, &format!("topic create {topic}"))["replication_factor"], 2);
     }
     command(&cluster, "topic create chosen --replication-factor 2");
@@ -62,13 +62,10 @@ async fn topics_that_a_cancelled_decommission_has_cost_a_replica_are_named() {
     };
     assert_eq!(named(&wait_for(&cluster, "cluster status", Value::is_object).await), None);
 
-    command(&cluster, "operation cancel 1");
-    let all = Some(json!(["accepted", "deleted", "raised"]));
-    wait_for(&cluster, "cluster status", |it| named(it) == all).await;
-    command(&cluster, "topic alter accepted --replication-factor 2");
     command(&cluster, "topic delete deleted");
-    wait_for(&cluster, "cluster status", |it| named(it) == Some(json!(["raised"]))).await;
-    operate(&cluster, "topic alter raised --replication-factor 3").await;
+    command(&cluster, "operation cancel 1");
+    wait_for(&cluster, "topic describe raised", |it| it[0]["replication_factor"] == 3).await;
+    assert_eq!(command(&cluster, "topic describe chosen")[0]["replication_factor"], 2);
     wait_for(&cluster, "cluster status", |it| it["conditions"] == json!([])).await;
     cluster.finish();
 }

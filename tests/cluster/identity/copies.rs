@@ -33,7 +33,7 @@ fn peers(cluster: &mut Cluster) -> String {
 async fn is_held_back(copy: &Cluster, id: i32, words: &str) {
     not_ready_because(copy, id, words).await;
     assert!(TcpStream::connect(("127.0.0.1", copy.client_port(id))).is_err());
-    let deleted = copy.http(id, "DELETE", &format!("/v1/topics/{TOPIC}"), None);
+    let deleted = copy.http(id, "DELETE", &format!("/v1/topics/{TOPIC}?force=true"), None);
     assert_eq!(deleted.expect("answered").status, 503);
 }
 

@@ -72,6 +72,38 @@ async fn a_cold_start_waits_for_the_voter_with_the_newest_log() {
     cluster.finish();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_that_is_known_to_be_restored_makes_no_majority() {
+    let (mut cluster, ledger) = with_records().await;
+    let (live, backup) = (data(&cluster, 1), cluster.directory().join("backup"));
+    cluster.kill(1);
+    replace(&live, &backup);
+    cluster.restart(1).await;
+    cluster.in_sync().await;
+    cluster.stop(2).await;
+    create_on(&cluster, LATE, 3).await;
+    cluster.kill(1);
+    cluster.kill(3);
+    replace(&backup, &live);
+    cluster.launch(1);
+    cluster.launch(2);
+    // Node 2 knows of no fault in itself, so its grace runs out.
+    eventually("node 2 stands for election", || {
+        let log = cluster.node(2).log();
+        std::future::ready(log.contains("without all voters").then_some(()).ok_or(log))
+    })
+    .await;
+    let reason = cluster.get(1, "/readyz").expect("it answers").body;
+    assert!(reason.contains("is an old copy") && reason.contains("quorum recover"), "{reason}");
+    cluster.restart(3).await;
+    cluster.ready().await;
+    for id in cluster.ids() {
+        assert!(has_topic(&cluster, id, LATE), "node {id}");
+    }
+    ledger.check(&cluster).await;
+    cluster.finish();
+}
+
 async fn has_rejoined_and_kept_everything(mut cluster: Cluster, ledger: Ledger) {
     let log = cluster.node(3).log();
     assert!(log.lines().any(|it| it.contains(" ERROR ") && it.contains("metadata diverged")));

@@ -68,7 +68,7 @@ async fn a_topic_with_records_of_its_own_never_becomes_a_mirror() {
         &format!("link create second --source {} --topic empty", source.address),
         &["mirror of link l"],
     );
-    target.ok("topic delete later");
+    target.ok("topic delete --yes later");
     target.mirrors("l", "later", log(0..2, "0:a 1:b")).await;
     target.finish();
 }

@@ -140,7 +140,7 @@ async fn a_topic_without_an_id_that_was_recreated_meanwhile_fails_by_its_records
         assert_eq!(target.read("t").await, log(0..2, "0:a 1:b"));
     }
     target.refused("link describe t --wait", &["t-0", "lost records"]);
-    target.refused("link promote t", &["nothing was promoted", "lost records"]);
+    target.refused("link promote t --producers-stopped", &["nothing was promoted", "lost records"]);
     assert_eq!(target.metric(r#"kontiki_link_partitions{link="t",state="FAILED"}"#), Some(1.0));
 
     target.ok("mirror resync t");

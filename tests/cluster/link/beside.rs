@@ -53,7 +53,7 @@ async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_an_object_i
     source.ok("topic create t --partitions 1");
     target.link("l", &source.address);
     target.ok("link describe l --wait");
-    target.ok("topic config t --set remote.storage.enable=true --set local.retention.ms=0");
+    target.ok("topic config --yes t --set remote.storage.enable=true --set local.retention.ms=0");
     for (word, end) in [("a", 1), ("b", 2)] {
         source.write("t", word).await;
         let row = async || {
@@ -66,7 +66,10 @@ async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_an_object_i
     }
 
     fs::rename(bucket.path(), away.path()).unwrap();
-    target.refused("link promote l", &["nothing was promoted", "t-0: cannot check its objects"]);
+    target.refused(
+        "link promote l --producers-stopped",
+        &["nothing was promoted", "t-0: cannot check its objects"],
+    );
     fs::rename(away.path(), bucket.path()).unwrap();
     let mut objects = crate::tier::files(bucket.path()).into_iter();
     let object = objects.find(|it| it.extension().is_some_and(|it| it == "data")).unwrap();
@@ -77,18 +80,24 @@ async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_an_object_i
     for check in ["tier check t --read", "tier check t"] {
         assert_eq!(target.json(check, 10)["partitions"][0]["corrupt"][0]["start_offset"], 0);
     }
-    target.refused("link promote l", &["is corrupt", "`kontiki mirror resync t`"]);
+    target.refused(
+        "link promote l --producers-stopped",
+        &["is corrupt", "`kontiki mirror resync t`"],
+    );
     fs::write(&object, sound).unwrap();
     target.ok("tier check t");
 
     fs::remove_file(object).unwrap();
     let reasons = ["is missing", "`kontiki mirror resync t`"];
-    target.refused("link promote l", &reasons);
-    assert_names(&target.json("link promote l --dry-run", 1)["problems"], &reasons);
+    target.refused("link promote l --producers-stopped", &reasons);
+    assert_names(
+        &target.json("link promote l --producers-stopped --dry-run", 1)["problems"],
+        &reasons,
+    );
 
     target.ok("mirror resync t");
     target.mirrors("l", "t", log(0..2, "0:a 1:b")).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     target.write("t", "c").await;
     assert_eq!(target.read("t").await, log(0..3, "0:a 1:b 2:c"));
 }

@@ -18,7 +18,7 @@ async fn a_failed_mirror_and_a_lost_source_are_named_until_the_failover() {
     becomes("the pause is named", true, is_paused).await;
     target.ok("link resume l");
 
-    source.ok("topic delete t");
+    source.ok("topic delete --yes t");
     target.mirror_has("l", "t", json!({ "state": "FAILED" })).await;
     let named = ["mirror-failed", "was deleted at the source"];
     assert_names(&target.ok("cluster status"), &named);

@@ -47,12 +47,15 @@ async fn some_topics_and_then_all_are_promoted_with_their_last_records_and_offse
 
     source.write("second", "b c").await;
     assert_names(
-        &target.text("link promote l"),
+        &target.text("link promote l --producers-stopped"),
         &["Promoted 2 topics", "Clients can write here now"],
     );
     assert_eq!(target.produce("second", &plain("d")), Ok(3));
     assert_eq!(target.ok("acl list"), json!([]), "the fence is not copied");
-    assert_eq!(target.ok("link promote l")["partitions"][1]["cut_over_offset"], 3);
+    assert_eq!(
+        target.ok("link promote l --producers-stopped")["partitions"][1]["cut_over_offset"],
+        3
+    );
     assert_eq!(target.ok("link verify l")["equal"], true);
     assert_eq!(target.read("first").await, log(0..3, "0:a 1:b 2:c"));
 
@@ -60,7 +63,7 @@ async fn some_topics_and_then_all_are_promoted_with_their_last_records_and_offse
     source.write("second", "late").await;
     target.reports("l", "problems", &["second-0", "records beyond the cut-over"]).await;
     assert_eq!(target.metric(r#"kontiki_link_unmirrored_offsets{link="l"}"#), Some(1.0));
-    target.refused("link promote l", &["second-0 from offset 3 to 4"]);
+    target.refused("link promote l --producers-stopped", &["second-0 from offset 3 to 4"]);
 
     target.ok("link delete l --dry-run");
     target.ok("link delete l");
@@ -70,7 +73,7 @@ async fn some_topics_and_then_all_are_promoted_with_their_last_records_and_offse
         "alter second --partitions 2",
         "trim first --to 1",
         "config first --set retention.ms=9000000",
-        "delete first",
+        "delete first --yes",
     ] {
         target.ok(&format!("topic {line}"));
     }
@@ -90,12 +93,12 @@ async fn an_open_transaction_holds_up_a_promotion_and_a_failover_aborts_it() {
     target.ok("link describe l --wait");
     assert_eq!(target.read("t").await, log(0..1, "0:a"));
 
-    for line in ["link promote l --fence-source", "link promote l --fence-source --dry-run"] {
+    for line in ["link promote l", "link promote l --dry-run", "link promote l --fence-source"] {
         let (out, said) = target.run(line, 1);
-        assert_names(&(out + &said), &["no authorizer", "omit --fence-source"]);
+        assert_names(&(out + &said), &["no authorizer", "--producers-stopped"]);
     }
     assert_names(
-        &target.json("link promote l --dry-run", 1)["problems"],
+        &target.json("link promote l --producers-stopped --dry-run", 1)["problems"],
         &["t-0: a transaction is open at offset 1"],
     );
     assert_names(
@@ -172,7 +175,7 @@ async fn a_topic_is_not_unused_because_it_was_a_mirror() {
         })
     };
     let first_ms = observed_since(0).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     observed_since(first_ms + 1).await;
     target.finish();
 }

@@ -17,7 +17,7 @@ use crate::harness::{DEADLINE, request};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fail_back_cuts_only_the_diverged_end_and_replays_its_committed_records() {
     let (mut source, target) = linked(&["t", "keyed"]).await;
-    source.ok("topic config keyed --set cleanup.policy=compact");
+    source.ok("topic config --yes keyed --set cleanup.policy=compact");
     target.ok("link failover l");
     source.write("t", "lost").await;
     source.write("keyed", "a").await;
@@ -68,7 +68,7 @@ async fn a_transaction_that_a_drill_aborted_commits_after_it() {
         target.mirrors("l", "t", log(0..4, "0:a 1:b 2:c")).await;
     }
     becomes("the offset", Some(1), async || target.committed("g", "t").await).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     assert_eq!(target.produce("t", &plain("d")), Ok(4));
     target.finish();
 }
@@ -78,7 +78,7 @@ async fn a_rollback_merges_small_batches_keeps_metadata_and_runs_as_a_task() {
     let (source, target) = Server::pair(&[]).await;
     source.ok("topic create t --config max.message.bytes=2000");
     target.link("l", &source.address);
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     (0..200).for_each(|it| _ = target.produce("t", &plain(&it.to_string())).unwrap());
     target.commit("g", "t", 1).await;
     let partitions = vec![OffsetCommitPartition {
@@ -128,8 +128,8 @@ async fn a_transaction_that_spans_the_cut_is_replayed_whole() {
     }
     target.ok("link failover l");
     // Before the failover, the link could copy the first change and miss the second.
-    source.ok("topic config whole --set cleanup.policy=compact");
-    source.ok("topic config whole --set cleanup.policy=delete");
+    source.ok("topic config --yes whole --set cleanup.policy=compact");
+    source.ok("topic config --yes whole --set cleanup.policy=delete");
     for (topic, mut producer) in open {
         producer.send(topic, 0, &[(None, Some(b"credit"))]).await.unwrap();
         producer.commit().await.unwrap();
@@ -178,7 +178,7 @@ async fn a_member_without_commits_stops_the_truncation_of_its_topic_only() {
 async fn a_group_cannot_take_its_offsets_from_a_failed_mirror() {
     let (source, target) = linked(&["t"]).await;
     target.commit("g", "t", 2).await;
-    source.ok("topic delete t");
+    source.ok("topic delete --yes t");
     source.ok("topic create t");
     target.mirror_has("l", "t", json!({"state": "FAILED"})).await;
     target.refused("link resync-group l g", &["t-0 is paused or has failed"]);

@@ -104,7 +104,7 @@ async fn batches_topics_partitions_configs_and_acls_follow_the_source() {
     source.ok("topic alter orders --partitions 2");
     std::fs::write(source.directory.join("lines"), "second\n").unwrap();
     source.ok("produce orders --partition 1 --file lines");
-    source.ok("topic config orders --set retention.ms=8000000 --unset segment.ms");
+    source.ok("topic config --yes orders --set retention.ms=8000000 --unset segment.ms");
     source.ok("acl add --user bob --operation write --topic later");
     source.ok("acl remove --user alice --operation read --topic orders");
     target.mirrors("l", "later", log(0..1, "0:a")).await;
@@ -187,8 +187,8 @@ async fn a_mirror_refuses_changes_and_says_where_to_make_them() {
         for (line, reason) in [
             ("topic trim t --to 1", "read-only mirror"),
             ("topic alter t --partitions 2", "add partitions at the source"),
-            ("topic config t --set retention.ms=1000", "change retention.ms at the source"),
-            ("topic delete t", "`kontiki link failover l --topic t`"),
+            ("topic config --yes t --set retention.ms=1000", "change retention.ms at the source"),
+            ("topic delete --yes t", "`kontiki link failover l --topic t`"),
             ("topic delete t --dry-run", "`kontiki link failover l --topic t`"),
         ] {
             target.refused(line, &[reason, "POLICY_VIOLATION"]);
@@ -227,7 +227,7 @@ async fn a_pause_and_a_throttle_hold_the_copy_back_until_they_are_lifted() {
     target.mirror_has("l", "held", json!({ "state": "PAUSED", "end_offset": 1, "lag": 1 })).await;
     target.refused("link describe l --wait", &["held-0: it is paused"]);
     target.refused(
-        "link promote l",
+        "link promote l --producers-stopped",
         &["nothing was promoted", "`kontiki link resume l --topic held`"],
     );
     target.ok("link pause l");

@@ -77,7 +77,8 @@ async fn a_link_goes_through_its_life_over_http_and_shows_in_the_metrics() {
 
     assert_names(&send("DELETE /l", json!(null), 400), &["still a mirror"]);
     assert_eq!(
-        send("POST /l/promote", json!({ "topics": ["first"] }), 200)["partitions"][0]["state"],
+        send("POST /l/promote", json!({ "topics": ["first"], "producers_stopped": true }), 200)["partitions"]
+            [0]["state"],
         "STOPPED"
     );
     assert_eq!(

@@ -81,7 +81,7 @@ async fn standby() -> (Server, Server) {
     // A dry run waits only about two seconds for the first copy of records and offsets.
     target.ok("link describe primary --wait");
     becomes("the offset", Some(1), async || target.committed("billing", "orders").await).await;
-    target.ok("link promote primary --dry-run");
+    target.ok("link promote primary --producers-stopped --dry-run");
     (source, target)
 }
 

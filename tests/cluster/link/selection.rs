@@ -23,7 +23,10 @@ async fn a_pattern_that_takes_less_than_it_seems_to_is_named_first() {
     assert_names(&plan["warnings"], &["does not match orders;", "not selected"]);
     target.refused("link alter l --topic ordres", &["was not changed", "ordres"]);
     target.refused("link alter l --group biling", &["was not changed", "biling"]);
-    assert_names(&target.ok("link promote l")["warnings"], &["test", "not selected"]);
+    assert_names(
+        &target.ok("link promote l --producers-stopped")["warnings"],
+        &["test", "not selected"],
+    );
     assert_eq!(
         (
             target.committed("billing", "orders.eu").await,
@@ -44,10 +47,10 @@ async fn a_pattern_that_takes_less_than_it_seems_to_is_named_first() {
 async fn a_selected_topic_without_a_mirror_is_named_and_can_come_back() {
     let (source, target) = linked(&["t", "u"]).await;
     target.ok("link failover l --topic t");
-    target.ok("topic delete t");
+    target.ok("topic delete --yes t");
     assert_names(&target.json("link verify l", 10)["problems"], &["topic t", "has no mirror"]);
     assert_names(
-        &target.json("link promote l --dry-run", 1)["problems"],
+        &target.json("link promote l --producers-stopped --dry-run", 1)["problems"],
         &["`kontiki mirror resync t --link l`"],
     );
     assert_names(
@@ -56,10 +59,10 @@ async fn a_selected_topic_without_a_mirror_is_named_and_can_come_back() {
     );
     target.ok("mirror resync t --link l");
     target.mirrors("l", "t", log(0..2, "0:a 1:b")).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     source.ok("topic create forgotten");
     target.reports("l", "problems", &["topic forgotten", "after the cut-over"]).await;
-    target.ok("topic delete u");
+    target.ok("topic delete --yes u");
     assert_names(&target.ok("link reverse l --dry-run")["warnings"], &["topic u was deleted here"]);
     target.finish();
 }
@@ -89,11 +92,14 @@ async fn a_mirror_with_its_own_retention_loses_no_record_unannounced() {
         "link alter l --config mirror.retention=source",
         &["trimmed-0", "deletes offsets 0 to 1", "--accept-loss"],
     );
-    target.ok("topic config ledger --set retention.ms=1");
+    target.ok("topic config --yes ledger --set retention.ms=1");
     target.mirror_has("l", "ledger", json!({"start_offset": 2})).await;
     assert_names(&target.json("link verify l", 10), &["offsets from 0 to 2"]);
-    target.refused("link promote l", &["offsets from 0 to 2", "--accept-loss"]);
-    assert_names(&target.ok("link promote l --accept-loss")["warnings"], &["offsets from 0 to 2"]);
+    target.refused("link promote l --producers-stopped", &["offsets from 0 to 2", "--accept-loss"]);
+    assert_names(
+        &target.ok("link promote l --producers-stopped --accept-loss")["warnings"],
+        &["offsets from 0 to 2"],
+    );
     target.finish();
 }
 
@@ -106,17 +112,17 @@ async fn effective_configs_move_and_come_back_unpinned() {
     let (mut source, mut target) = (Server::prepare(&settings), Server::prepare(&[]));
     tokio::join!(source.launch(), target.launch());
     source.ok("topic create t");
-    source.ok("broker config --set log.retention.ms=700000000");
+    source.ok("broker config --yes --set log.retention.ms=700000000");
     let plan = target.link("l", &source.address);
     assert_eq!(target.config("t", "message.timestamp.after.max.ms").await, "99999999999");
     assert_names(
         &plan["warnings"],
         &["creates topics automatically", "dynamic broker configs log.retention.ms"],
     );
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     target.ok("link reverse l");
-    source.ok("link promote l");
-    source.ok("broker config --set log.retention.ms=900000000");
+    source.ok("link promote l --producers-stopped");
+    source.ok("broker config --yes --set log.retention.ms=900000000");
     assert_eq!(source.config("t", "retention.ms").await, "900000000");
     source.finish();
 }

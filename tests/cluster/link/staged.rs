@@ -23,16 +23,16 @@ async fn the_acls_of_what_has_moved_belong_to_this_cluster() {
         "--user rest --operation read --topic rest",
     );
     acls.iter().chain([&intern, &rest]).for_each(|it| _ = source.ok(&format!("acl add {it}")));
-    target.ok("link promote l --topic orders");
+    target.ok("link promote l --producers-stopped --topic orders");
     target.ok("link alter l --topic later");
     target.ok(&format!("acl remove {intern} --yes"));
     source.ok("acl add --deny --user shop --operation write --topic orders");
     acls.iter().for_each(|it| _ = source.ok(&format!("acl remove {it} --yes")));
 
-    let report = target.ok("link promote l --topic later --dry-run");
+    let report = target.ok("link promote l --producers-stopped --topic later --dry-run");
     assert_eq!(
         target.acls(),
-        ["Allow audit ord", "Allow rest rest", "Allow shop carts", "Allow shop orders"]
+        ["Allow audit orders", "Allow rest rest", "Allow shop carts", "Allow shop orders"]
     );
     assert_names(&report["warnings"], &["belong to this cluster", "User:intern"]);
     target.finish();
@@ -68,18 +68,21 @@ async fn a_failed_promotion_is_undone_for_its_own_topics() {
     assert_eq!(source.acls(), ["Deny * orders"]);
     target.write("orders", "c").await;
     target.ok("link pause l --topic lat*");
-    target.refused("link promote l --topic lat*", &["`kontiki link resume l --topic later`"]);
+    target.refused(
+        "link promote l --producers-stopped --topic lat*",
+        &["`kontiki link resume l --topic later`"],
+    );
     target.finish();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_with_members_gets_the_offsets_of_topics_that_it_does_not_read() {
     let (source, target) = linked(&["moved", "later"]).await;
-    target.ok("link promote l --topic moved");
+    target.ok("link promote l --producers-stopped --topic moved");
     let client = target.client().await;
     let member = client.member("g", "moved", crate::harness::DEADLINE).await.unwrap();
     source.commit("g", "later", 2).await;
-    target.ok("link promote l --topic later");
+    target.ok("link promote l --producers-stopped --topic later");
     assert_eq!(target.committed("g", "later").await, Some(2));
     member.leave().await.unwrap();
     target.finish();
@@ -94,7 +97,7 @@ async fn a_group_follows_its_deletion_and_can_take_the_sources_offsets_again() {
     }
     becomes("the offset", Some(1), async || target.committed("gone", "t").await).await;
     source.ok("group delete gone");
-    let report = target.ok("link promote l --dry-run");
+    let report = target.ok("link promote l --producers-stopped --dry-run");
     assert_eq!(target.committed("gone", "t").await, None);
     assert_names(&report["warnings"], &["keeps its own offsets", "resync-group"]);
     target.refused("link resync-group l onw", &["no group"]);

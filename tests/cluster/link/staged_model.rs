@@ -61,7 +61,9 @@ impl Application {
                 self.fence.take_if(|it| *it);
             }
             (form, None) => {
-                let verb = ["promote l --fence-source", "promote l", "failover l"][form - 5];
+                let verb =
+                    ["promote l --fence-source", "promote l --producers-stopped", "failover l"]
+                        [form - 5];
                 run(target, format!("link alter l --topic {name}"));
                 run(target, format!("link {verb} --topic {name}"));
                 self.fence = self.fence.or((form == 5).then_some(true));

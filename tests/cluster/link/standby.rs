@@ -39,6 +39,7 @@ async fn users_quotas_and_group_configs_are_named_or_copied() {
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_are_named_or_copied() {
     let (source, target) = linked(&["a.t"]).await;
+    target.ok("link alter l --topic * --group *");
     for role in ["team", "own", "admins"] {
         source.ok(&format!("role create {role} --template owner --prefix a. --member User:u"));
     }
@@ -47,7 +48,7 @@ async fn roles_are_named_or_copied() {
     target.ok("role create own --member User:local --yes");
     target.pass();
     let missing = "copied ACLs, but no members here: admins, team; set role.sync.enable=true";
-    let warnings = target.ok("link promote l --dry-run")["warnings"].take();
+    let warnings = target.ok("link promote l --producers-stopped --dry-run")["warnings"].take();
     assert_names(&warnings, &[missing, "that these roles have in this cluster: own"]);
 
     target.ok("link alter l --config role.sync.enable=true");
@@ -84,9 +85,12 @@ async fn new_mirrors_get_defaults_and_follow_deletions_if_asked() {
         &["needs mirror.retention=own"],
     );
     target.ok("link alter l --config mirror.follow.deletions=true --config mirror.default.log.durability=page-cache");
-    for line in
-        ["topic delete gone", "topic delete again", "topic create again", "topic create new"]
-    {
+    for line in [
+        "topic delete --yes gone",
+        "topic delete --yes again",
+        "topic create again",
+        "topic create new",
+    ] {
         source.ok(line);
     }
     source.write("again", "x").await;
@@ -114,14 +118,13 @@ async fn a_reversal_leaves_the_primarys_retention_and_follows_changes_of_the_sta
     source.ok("topic create t");
     source.write("t", "a").await;
     target.pass();
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     assert_eq!(target.config("t", "retention.ms").await, "3600000");
     for line in [
         "user delete gone",
-        "role remove-member team User:gone",
         "role delete old",
         "quota set --user shop producer_byte_rate=6000",
-        "topic delete again",
+        "topic delete --yes again",
         "topic create again",
     ] {
         target.ok(line);
@@ -149,8 +152,8 @@ async fn an_empty_topic_gets_the_sources_retention_unless_it_is_reversed() {
         source.address
     ));
     assert_eq!(target.config("adopted", "retention.ms").await, "-1");
-    target.ok("topic config reversed --set retention.ms=1h");
-    target.ok("link promote l");
+    target.ok("topic config --yes reversed --set retention.ms=1h");
+    target.ok("link promote l --producers-stopped");
     target.ok("link reverse l");
     assert_eq!(source.config("reversed", "retention.ms").await, "604800000");
 }

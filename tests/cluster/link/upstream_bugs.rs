@@ -168,7 +168,7 @@ async fn retention_that_overtakes_a_paused_mirror_and_a_recreated_topic_are_repo
     target.ok("link pause l");
     source.write("overtaken", "c d e f").await;
     source.ok("topic trim overtaken --to 5");
-    source.ok("topic delete recreated deleted");
+    source.ok("topic delete --yes recreated deleted");
     source.ok("topic create recreated");
     source.write("recreated", "x y z").await;
     target.ok("link resume l");

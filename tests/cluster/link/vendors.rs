@@ -18,7 +18,7 @@ async fn the_groups_of_an_older_source_are_read_side_by_side() {
     });
     let target = Server::start().await;
     assert_eq!(target.link("l", &source.address)["group_count"], 400);
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     assert_eq!(target.committed("g399", "t").await, Some(1));
     assert!(source.edit(|it| it.delayed_max) > 8);
     target.finish();
@@ -41,7 +41,7 @@ async fn a_gap_fails_a_late_mirror_only_if_the_source_compacts() {
     });
     target.ok("link resume l");
     target.mirror_has("l", "turned", json!({"state": "FAILED"})).await;
-    target.ok("link promote l --topic plain");
+    target.ok("link promote l --producers-stopped --topic plain");
     assert_eq!(target.read("plain").await, log(0..3, "0:a 2:b"));
     target.finish();
 }

@@ -65,7 +65,10 @@ async fn a_rollback_returns_committed_records_and_groups_and_lifts_the_fence() {
     assert_names(&message, &["rolled back"]);
 
     // A second attempt at the migration.
-    target.refused("link promote l", &["was rolled back", "`kontiki mirror resync plain`"]);
+    target.refused(
+        "link promote l --producers-stopped",
+        &["was rolled back", "`kontiki mirror resync plain`"],
+    );
     source.write("transactional", "e").await;
     target.ok("mirror resync transactional");
     target.mirrors("l", "transactional", log(0..5, "0:a 1:b 2:c 3:d 4:e")).await;
@@ -125,7 +128,7 @@ async fn a_reversed_link_continues_the_old_source_and_can_be_promoted_back() {
     becomes("the offset", Some(3), async || source.committed("g", "t").await).await;
     assert_eq!(source.ok("link verify l")["equal"], true);
 
-    source.ok("link promote l");
+    source.ok("link promote l --producers-stopped");
     assert_eq!(source.produce("t", &plain("d")), Ok(3));
     source.ok("link reverse l");
     target.mirrors("l", "t", log(0..4, "0:a 1:b 2:c 3:d")).await;
@@ -137,7 +140,7 @@ async fn a_reversed_link_continues_the_old_source_and_can_be_promoted_back() {
 async fn a_rollback_revives_no_trimmed_record_and_rewinds_no_group() {
     let (source, target) = linked(&["t"]).await;
     source.commit("stays", "t", 1).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     source.commit("stays", "t", 2).await;
     assert_eq!(target.produce("t", &plain("c d e")), Ok(2));
     target.ok("topic trim t --to 4");
@@ -183,7 +186,7 @@ async fn tombstones_are_kept_for_a_rollback_until_the_link_is_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rollbacks_at_the_same_time_write_no_record_twice() {
     let (source, target) = linked(&["t"]).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     (0..200).for_each(|_| _ = target.produce("t", &plain("x")).unwrap());
 
     let rollbacks = [0, 1]
@@ -203,7 +206,7 @@ async fn a_reversal_refuses_open_transactions_and_new_topics() {
     let mut open = source.begin("open", "t", "c").await;
     target.mirror_has("l", "t", json!({"end_offset": 3})).await;
     target.ok("link failover l");
-    source.ok("topic delete again");
+    source.ok("topic delete --yes again");
     source.ok("topic create again");
     source.write("again", "x y").await;
 
@@ -245,7 +248,7 @@ async fn a_reversal_revives_no_revoked_acl() {
     for user in ["early", "kept", "late"] {
         source.ok(&acl("add", user));
     }
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     source.ok(&acl("add", "own"));
     target.ok(&(acl("remove", "early") + " --yes"));
 
@@ -265,7 +268,7 @@ async fn a_reversal_revives_no_revoked_acl() {
 async fn a_rollback_leaves_a_group_alone_whose_offset_it_cannot_read() {
     let (source, target) = linked(&["t"]).await;
     source.commit("g", "t", 1).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     source.commit("g", "t", 2).await;
     let client = source.client().await;
     let member = client.member("g", "t", DEADLINE).await.unwrap();
@@ -287,7 +290,7 @@ async fn a_rollback_leaves_a_group_alone_whose_offset_it_cannot_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rollback_that_the_source_would_refuse_changes_nothing() {
     let (source, target) = linked(&["t"]).await;
-    target.ok("link promote l");
+    target.ok("link promote l --producers-stopped");
     assert_eq!(target.produce("t", &plain(&"x".repeat(2000))), Ok(2));
     target.commit("g", "t", 3).await;
     let is_refused = |reasons: &[&str]| {

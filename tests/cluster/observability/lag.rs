@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::metrics::becomes;
 use crate::harness::{Cluster, eventually, kafka, kontiki};
+use crate::link::site::Broker;
 use crate::operations::{command, wait_for};
 
 /// Each share group's name, its `share.auto.offset.reset`, and its expected lag by partition.
@@ -140,7 +141,8 @@ async fn lag_covers_partitions_that_a_group_never_fetched() {
 async fn without_a_report_lag_is_unknown_and_says_why() {
     let mut cluster = Cluster::start_with(&[("offsets.topic.num.partitions", "1")]).await;
     command(&cluster, "topic create t --partitions 1");
-    command(&cluster, "group reset-offsets classic --topic t --to earliest");
+    Broker::of(&cluster, 1).write("t", "a").await;
+    command(&cluster, "group reset-offsets classic --topic t --to latest");
     start_group(&cluster, "share").await;
     let is_known = |it: &Value| column(it, "lag") == json!([0, 0]);
     let listed = wait_for(&cluster, "group list --lag", is_known).await;

@@ -67,9 +67,9 @@ async fn a_clock_that_is_days_ahead_deletes_nothing_until_all_agree() {
     cluster.node(1).shift_clock(8 * 24 * HOUR_MS);
     // A change of the config has retention look at once, before the controller knows of the step.
     for name in ["led", "followed", "alone"] {
-        succeed(&cluster, &format!("topic config {name} --set retention.bytes=1000000000"));
+        succeed(&cluster, &format!("topic config --yes {name} --set retention.bytes=1000000000"));
     }
-    succeed(&cluster, "topic config short --set retention.ms=1");
+    succeed(&cluster, "topic config --yes short --set retention.ms=1");
     emptied(&cluster, "short").await;
     for name in ["led", "followed", "alone"] {
         let starts = log_starts(&cluster, name).await.expect("answered");
@@ -101,7 +101,7 @@ async fn retention_does_not_wait_for_a_long_broker_session() {
     let cluster =
         Cluster::start_with(&[SETTINGS[0], ("broker.session.timeout.ms", "3600000")]).await;
     create(&cluster, "short", &[1, 2, 3]).await;
-    succeed(&cluster, "topic config short --set retention.ms=1");
+    succeed(&cluster, "topic config --yes short --set retention.ms=1");
     emptied(&cluster, "short").await;
     cluster.finish();
 }

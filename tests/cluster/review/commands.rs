@@ -17,7 +17,7 @@ fn run(flags: &str, script: &str) {
 }
 
 #[test]
-fn a_terminal_is_asked_before_a_loss_and_a_script_goes_on() {
+fn a_terminal_is_asked_before_a_loss() {
     run(
         "--nodes 1",
         r#"
@@ -33,7 +33,7 @@ ends 1 'kontiki broker config 1 --unset log.retention.ms' answer no 'broker conf
 ends 1 '' grep 'topic t:' <<<"$(kontiki broker config --set log.retention.ms=30m --dry-run)"
 # A reset is judged by the default that then applies.
 ends 1 '' grep -i delete <<<"$(kontiki topic config t --unset retention.ms --dry-run 2>&1)"
-ends 1 'limits nobody' answer no "quota set --client-id 'app-*' producer_byte_rate=1MB"
+ends 2 'limits nobody' answer no "quota set --client-id 'app-*' producer_byte_rate=1MB"
 same "$(kontiki quota list --output json)" '[]'
 kontiki group reset-offsets billing --topic t --to earliest
 for said in 'up to 1 record' 'billing (Empty, lag 1)' 'nothing was'; do ends 1 "$said" answer no 'topic delete t'; done

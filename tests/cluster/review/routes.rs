@@ -50,7 +50,7 @@ admit() {
   kontiki acl add --user ci --operation all --cluster --topic '*' --group '*'
 }
 fresh() {
-  kontiki topic delete t --if-exists
+  kontiki topic delete t --if-exists --yes
   kontiki topic create t --partitions 1 "$@"
   kontiki produce t --input json <<<"{\"value\": \"old\", \"timestamp_ms\": $(($(date +%s) - 7200))000}"
 }
@@ -131,22 +131,14 @@ fn acl(
 
 #[test]
 fn new_acls_get_the_same_verdict_on_every_route() {
-    const MALFORMED: &[Route] = &[Command, Http, Console];
     run(&[
         acl("shop", "All", "t", "*", "", &[]),
-        acl("shop", "Read", "z.*", "*", "* is a wildcard only as a whole literal name", MALFORMED),
-        acl(
-            "shop",
-            "ClusterAction",
-            "t",
-            "*",
-            "is not an operation of resource type Topic",
-            MALFORMED,
-        ),
-        acl("shop", "Read", "t", "localhost", "must be an IP address or a CIDR range", &[Command]),
-        acl("shop-*", "Read", "t", "*", "users have no prefixes", &[Command]),
-        acl("shop ", "Read", "t", "*", "has outer spaces", &[Command]),
-        acl("shop", "Read", "a b", "*", "name one topic in each", &[Command]),
+        acl("shop", "Read", "z.*", "*", "* is a wildcard only as a whole literal name", &ALL),
+        acl("shop", "ClusterAction", "t", "*", "is not an operation of resource type Topic", &ALL),
+        acl("shop", "Read", "t", "localhost", "must be an IP address or a CIDR range", &ALL),
+        acl("shop-*", "Read", "t", "*", "names have no prefixes", &ALL),
+        acl("shop ", "Read", "t", "*", "has outer spaces", &ALL),
+        acl("shop", "Read", "a b", "*", "name one topic in each", &ALL),
         acl("a,b", "Read", "t", "*", "is taken as one name", &[]),
         acl("ci", "Write", "t", "*", "your own user, User:ci, loses Write on topic \"t\"", &[]),
     ]);
@@ -179,14 +171,14 @@ fn quotas_users_and_removed_acls_get_the_same_verdict_on_every_route() {
     run(&[
         quota("shop", "1MB", "", &[]),
         quota("shop", "50", "is in bytes per second", &[]),
-        quota("payments-*", "1MB", "limits nobody: users have no prefixes", &[]),
+        quota("payments-*", "1MB", "limits nobody: users have no prefixes", &ALL),
         quota(
             "<default>",
             "1MB",
             "limits nobody: this is taken as a name; for all, use the default user",
-            &[],
+            &ALL,
         ),
-        quota("User:shop", "1MB", "quotas name users without `User:`", &[Http, Console]),
+        quota("User:shop", "1MB", "give the name without `User:`", &ALL),
         Case {
             finding: "ANONYMOUS is the user of clients that do not authenticate",
             command: "user create ANONYMOUS --password-file <(echo secret)".to_owned(),
@@ -197,7 +189,7 @@ fn quotas_users_and_removed_acls_get_the_same_verdict_on_every_route() {
             ),
             file: Some(("users: [{name: ANONYMOUS, password_env: PASSWORD}]".to_owned(), "")),
             is_made: "has ANONYMOUS user list",
-            stopped: &[Command, Http, Console],
+            stopped: &ALL,
             ..Case::default()
         },
         Case {
@@ -294,9 +286,9 @@ fn config(key: &str, value: &str, finding: &'static str, stopped: &'static [Rout
         command: format!("topic config t --set {key}={value}"),
         request: ("PATCH", "topics/t".to_owned(), json!({ "configs": configs })),
         file: Some((json!({ "topics": [{ "name": "t", "configs": configs }] }).to_string(), "")),
+        console_query: "force=true",
         is_made: "! has 'all default' topic describe t",
         stopped,
-        ..Case::default()
     }
 }
 
@@ -315,6 +307,7 @@ fn new_topic(key: &str, value: &str, finding: &'static str) -> Case {
 
 #[test]
 fn topics_and_configs_get_the_same_verdict_on_every_route() {
+    const UNCONFIRMED: &[Route] = &[Command, Http, Apply];
     const BELOW_SEGMENT: &str = "retention.bytes=2MB is below segment.bytes=1GiB";
     const WAY_BACK: &str = "deletion starts 5m (log.retention.check.interval.ms) after the change, or at once if a disk is \
         short of space; to keep the records, run before then: kontiki topic config t --unset retention.ms";
@@ -326,17 +319,32 @@ fn topics_and_configs_get_the_same_verdict_on_every_route() {
             request: ("DELETE", "topics/t?warnings=true".to_owned(), Value::Null),
             file: Some(("topics: []".to_owned(), "--prune --accept-loss")),
             is_made: "! has '\"name\":\"t\"' topic list --output json",
-            ..Case::default()
+            console_query: "force=true",
+            stopped: &[Command, Http],
         },
         config("retention.ms", "30d", "", &[]),
         config(
             "retention.ms",
             "30m",
             "retention.ms: 7d -> 30m; retention deletes up to 1 record",
-            &[Apply],
+            UNCONFIRMED,
         ),
-        config("retention.ms", "30m", WAY_BACK, &[Apply]),
-        config("cleanup.policy", "compact", "the new policy may delete some of 1 record", &[Apply]),
+        Case {
+            command: "topic config t --set retention.ms=30m --yes".to_owned(),
+            request: (
+                "PATCH",
+                "topics/t?force=true".to_owned(),
+                json!({ "configs": { "retention.ms": "30m" } }),
+            ),
+            console_query: "",
+            ..config("retention.ms", "30m", WAY_BACK, &[Apply])
+        },
+        config(
+            "cleanup.policy",
+            "compact",
+            "the new policy may delete some of 1 record",
+            UNCONFIRMED,
+        ),
         config("retention.bytes", "2MB", BELOW_SEGMENT, &[]),
         config("min.insync.replicas", "2", "exceeds the topic's 1 replica", &[]),
         config("log.sync.replicas", "majority", "has no effect: with 1 replica", &[]),
@@ -361,7 +369,9 @@ fn topics_and_configs_get_the_same_verdict_on_every_route() {
                 "brokers?warnings=true".to_owned(),
                 json!({ "configs": { "log.retention.ms": "30m" } }),
             ),
+            console_query: "force=true",
             is_made: "has 30m broker config",
+            stopped: &[Command, Http],
             ..Case::default()
         },
     ]);

@@ -88,7 +88,7 @@ async fn a_deleted_user_loses_its_connections_on_every_broker() {
     }
     let refusal = native.describe_configs(topic()).await.unwrap_err().to_string();
     assert!(refusal.to_lowercase().contains("authentication failed"), "{refusal}");
-    assert_names(&warnings, &["gone stays in these roles", "the quotas of gone stay"]);
+    assert_names(&warnings, &["gone leaves these roles", "the quotas of gone stay"]);
 
     admin.write("a.t", "secret").await;
     let records_of = |mut response: kontiki_protocol::protocol::kafka::FetchResponse| {

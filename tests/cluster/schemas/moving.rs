@@ -116,12 +116,12 @@ async fn an_unfinished_restore_stops_registrations_until_it_is_resumed_or_given_
         --config retention.ms=-1 --config retention.bytes=-1";
     target.ok(first_step);
     is_read_only(&target, "unfinished restore").await;
-    target.ok("topic delete _schemas");
+    target.ok("topic delete --yes _schemas");
     target.ok(first_step);
     target.ok(&resume);
     let b = register(&target, "b").await;
     serves(&target, &[(a, "a"), (b, "b")]).await;
-    target.refused("topic delete _schemas", &["registry is on"]);
+    target.refused("topic delete --yes _schemas", &["registry is on"]);
 
     // Its registry could write at any moment.
     let other = launch(Server::prepare(&[])).await;
@@ -192,7 +192,7 @@ async fn a_failover_and_a_fail_back_give_no_id_twice() {
     serves(&primary, &[(a, "a"), (b, "b")]).await;
     is_read_only(&primary, "mirror").await;
 
-    primary.ok("link promote l");
+    primary.ok("link promote l --producers-stopped");
     let c = register(&primary, "c").await;
     assert!(c > b);
     assert_eq!(primary.ok("link reverse l")["topics"][0]["action"], "continue");

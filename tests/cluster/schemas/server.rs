@@ -179,7 +179,7 @@ async fn the_topic_of_another_registry_is_followed_and_then_taken_over() {
     assert!(refusal().await.contains("cleanup.policy=compact"));
     call(
         cluster.admin_port(1),
-        "PATCH /v1/topics/_schemas",
+        "PATCH /v1/topics/_schemas?force=true",
         json!({"configs": {"cleanup.policy": "compact"}}),
     )
     .await;
@@ -273,7 +273,7 @@ async fn a_trimmed_topic_gives_no_id_again_and_a_tiered_one_keeps_its_objects() 
     };
     for line in [
         "topic trim _schemas --to end",
-        "topic config _schemas --set cleanup.policy=compact --set remote.storage.enable=true",
+        "topic config --yes _schemas --set cleanup.policy=compact --set remote.storage.enable=true",
     ] {
         let (code, answer) = run(line);
         assert_eq!(code, 0, "{answer}");

@@ -27,20 +27,20 @@ ends 0 'protected prefix prod.' kontiki topic protect --prefix prod.
 ends 0 'protected already' kontiki topic protect --prefix prod.
 lift='kontiki topic unprotect --prefix prod.'
 for dry in --dry-run ''; do
-  ends 1 "$lift" kontiki topic delete prod.a $dry
+  ends 1 "$lift" kontiki topic delete --yes prod.a $dry
   ends 1 "$lift" kontiki topic trim prod.a --to end $dry
   for change in --set=retention.ms=30m --unset=retention.ms --set=cleanup.policy=compact; do
     ends 1 "$lift" kontiki topic config prod.a $change $dry
   done
-  ends 1 "$lift" kontiki topic config prod.a --set remote.storage.enable=false --set remote.log.delete.on.disable=true $dry
-  ends 1 "$lift" kontiki broker config --set log.retention.bytes=1GB $dry
+  ends 1 "$lift" kontiki topic config --yes prod.a --set remote.storage.enable=false --set remote.log.delete.on.disable=true $dry
+  ends 1 "$lift" kontiki broker config --yes --set log.retention.bytes=1GB $dry
 done
 for query in '?dry_run=true' ''; do
   ends 0 "$lift" http DELETE "/v1/topics/prod.a$query"
   ends 0 "$lift" http POST "/v1/topics/prod.a/trim$query" '{"to": "latest"}'
   ends 0 "$lift" http PATCH "/v1/topics/prod.a$query" '{"configs": {"retention.ms": "1d"}}'
 done
-kontiki topic config prod.a --set retention.ms=60d --set local.retention.ms=1h
+kontiki topic config --yes prod.a --set retention.ms=60d --set local.retention.ms=1h
 same "$(values prod.a)" kept
 ends 0 'protect  prefix prod.' kontiki topic describe prod.a
 ends 0 '"protected_by":[{"prefix":"prod."}]' compact GET /v1/topics/prod.a
@@ -52,7 +52,7 @@ ends 0 'would unprotect' $lift --dry-run
 ends 0 '[{"protection":{"prefix":"prod."},"topic_count":1}]' compact GET /v1/protections
 $lift
 ends 0 'prefix prod. is no longer protected' kontiki metadata log
-kontiki topic delete prod.a
+kontiki topic delete --yes prod.a
 "#,
     );
 }
@@ -107,12 +107,12 @@ async fn a_protected_mirror_keeps_what_its_source_deletes() {
     source.ok("topic trim p.trimmed --to end");
     source.write("p.trimmed", "c").await;
     target.mirrors("l", "p.trimmed", log(0..3, "0:a 1:b 2:c")).await;
-    target.ok("link promote l --topic p.trimmed");
+    target.ok("link promote l --producers-stopped --topic p.trimmed");
     assert_eq!(target.read("p.trimmed").await, log(0..3, "0:a 1:b 2:c"));
     target.refused("mirror resync p.kept", &["cannot replace topic p.kept"]);
 
-    source.ok("topic config p.kept --set retention.ms=1h --set segment.ms=7000000");
-    source.ok("topic delete p.gone");
+    source.ok("topic config --yes p.kept --set retention.ms=1h --set segment.ms=7000000");
+    source.ok("topic delete --yes p.gone");
     let problems = ["cannot lower retention.ms of topic p.kept", "cannot delete topic p.gone"];
     target.reports("l", "problems", &problems).await;
     assert_eq!(target.config("p.kept", "segment.ms").await, "7000000");

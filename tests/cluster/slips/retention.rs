@@ -151,10 +151,10 @@ async fn the_history_shows_old_values() {
     let server = Server::start().await;
     for line in [
         "topic create t -c retention.ms=7d",
-        "topic config t --set retention.ms=30m --set segment.ms=1h",
-        "topic config t --unset retention.ms",
-        "broker config --set log.retention.ms=1d",
-        "broker config --set log.retention.ms=2d",
+        "topic config --yes t --set retention.ms=30m --set segment.ms=1h",
+        "topic config --yes t --unset retention.ms",
+        "broker config --yes --set log.retention.ms=1d",
+        "broker config --yes --set log.retention.ms=2d",
         "broker config 1 --set max.connections=900",
         "broker config 1 --unset max.connections",
         "group config g --set consumer.session.timeout.ms=50000",

@@ -99,7 +99,7 @@ async fn lost_cluster() -> Lost {
     };
     let (mut committed, mut aborted) = (begin("committed").await, begin("aborted").await);
     site.until("their segments are closed", |it| it["lag_bytes"] == it["local_bytes"]).await;
-    site.run("topic config t --set local.retention.ms=1h");
+    site.run("topic config --yes t --set local.retention.ms=1h");
     committed.commit().await.expect("committed");
     aborted.abort().await.expect("aborted");
     site.until("their records are uploaded", |it| it["tiered_end_offset"] == 22).await;
@@ -133,7 +133,7 @@ fn assert_restored(site: &Site) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_cluster_serves_its_objects_at_once_and_is_purged_when_they_are_copied() {
     let Lost { bucket: _bucket, folder, url } = lost_cluster().await;
-    let purge = format!("tier purge {}", folder.display());
+    let purge = format!("tier purge --yes {}", folder.display());
     let mut site = Site::without_topic(&[(URL, &url), SCHEDULE[0]]).await;
     site.until_backed_up().await;
     site.run(&format!("broker config --set {COPY_RATE}=1"));
@@ -198,7 +198,7 @@ async fn a_backup_keeps_trimmed_records_and_deleted_topics_until_it_is_removed()
         .await;
     };
     until_objects("only the pinned objects are left", &|it| it == pinned).await;
-    site.run("topic delete t");
+    site.run("topic delete --yes t");
     site.run(&format!("broker config --set {COPY_RATE}=1"));
     site.run(&format!("restore {} --topic t", site.url()));
 
@@ -329,11 +329,13 @@ async fn the_objects_of_a_topic_that_is_gone_are_purged_by_its_id() {
     let object = site.objects("data").remove(0);
     let topic = object.ancestors().nth(3).unwrap();
     let (id, gone) = (topic.file_name().unwrap().to_str().unwrap(), "AAAAAAAAAAAAAAAAAAAABw");
-    assert!(site.attempt(&format!("tier purge --topic-id {id}"), "").1.contains("which exists"));
+    assert!(
+        site.attempt(&format!("tier purge --yes --topic-id {id}"), "").1.contains("which exists")
+    );
     let left = topic.with_file_name(gone).join(object.strip_prefix(topic).unwrap());
     fs::create_dir_all(left.parent().unwrap()).unwrap();
     fs::copy(&object, &left).unwrap();
-    site.run(&format!("tier purge --topic-id {gone}"));
+    site.run(&format!("tier purge --yes --topic-id {gone}"));
     eventually("it is purged", || async {
         if left.exists() { Err(String::new()) } else { Ok(()) }
     })

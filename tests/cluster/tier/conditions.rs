@@ -85,7 +85,7 @@ async fn the_warning_of_a_reader_that_gave_up_ends_with_the_outage() {
 async fn a_deadline_for_compaction_that_a_default_brings_in_is_named_while_uploads_are_off() {
     let site = Site::without_topic(&[]).await;
     site.run("topic create t --partitions 1 -c remote.storage.enable=true -c cleanup.policy=compact -c remote.log.copy.disable=true");
-    site.run("broker config --set log.cleaner.max.compaction.lag.ms=60000");
+    site.run("broker config --yes --set log.cleaner.max.compaction.lag.ms=60000");
     site.until_printed("cluster status", |it| {
         condition(it, "tier-failing").to_string().contains("max.compaction.lag.ms")
     })

@@ -134,7 +134,7 @@ async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
     };
     until_objects(2 * borrowed).await;
     site.assert_has(0..20);
-    site.run("topic delete t --permanent");
+    site.run("topic delete --yes t --permanent");
     until_objects(borrowed).await;
     assert!(files(&site.bucket).is_superset(&original));
     site.cluster.finish();
@@ -221,14 +221,14 @@ async fn roll_back_before_an_upload(end: u32, later: impl AsyncFnOnce(&Site)) ->
     let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
     site.create("");
     site.write(0..10).await;
-    site.run("topic config t --set local.retention.ms=1h");
+    site.run("topic config --yes t --set local.retention.ms=1h");
     site.produce(10..LOG_END);
     let mut object = None;
     roll_back_directories(&mut site, async |site| {
         if end > LOG_END {
             site.produce(LOG_END..end);
         }
-        site.run("topic config t --set local.retention.ms=0");
+        site.run("topic config --yes t --set local.retention.ms=0");
         site.until_evicted(end).await;
         object = site.objects("data").pop();
         later(site).await;
@@ -262,7 +262,7 @@ async fn a_discard_uploads_a_corrupt_object_again_before_it_adopts_it() {
     let sound = damage(&object, false);
     site.start_all().await;
     until_held(&site).await;
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.run("tier repair t --discard");
     assert!(fs::read(&object).unwrap() == sound, "the object is still corrupt");
     site.run("tier check t --read");
@@ -309,10 +309,10 @@ async fn a_repair_never_replaces_records_that_were_written_after_a_restore() {
 async fn a_repair_brings_back_uploaded_records_that_the_restored_logs_lack() {
     let mut site = Site::start("").await;
     site.write(0..10).await;
-    site.run("topic config t --set local.retention.ms=1h");
+    site.run("topic config --yes t --set local.retention.ms=1h");
     site.produce(10..20);
     roll_back(&mut site, async |site| {
-        site.run("topic config t --set local.retention.ms=0");
+        site.run("topic config --yes t --set local.retention.ms=0");
         for order in ["2,3,1", "3,1,2", "1,2,3"] {
             site.lead_by(order);
         }

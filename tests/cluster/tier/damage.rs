@@ -34,7 +34,7 @@ async fn a_repair_uploads_an_object_again_until_its_records_are_evicted() {
         assert_eq!(fs::read(&object).unwrap(), sound);
         site.run("tier describe t");
     }
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.until_evicted(20).await;
     site.assert_has(0..20);
 
@@ -100,7 +100,8 @@ async fn follow_the_check(site: Site) {
     fs::remove_file(site.objects("data").remove(0)).expect("removed");
     let remedy = site.attempt("tier check", "").1;
     for command in remedy.split("`kontiki ").skip(1) {
-        site.run(command.split('`').next().expect("a command"));
+        let command = command.split('`').next().expect("a command");
+        site.run(&command.replace("topic config ", "topic config --yes "));
     }
     assert_eq!(site.run("consume t --until-end --key-separator ="), "b=1\n");
     site.cluster.finish();

@@ -41,7 +41,7 @@ async fn a_broker_without_its_store_hands_over_its_tiered_partitions_backups_and
     site.write(10..20).await;
     site.assert_has(0..20);
     site.until_backed_up().await;
-    site.run("topic delete t --permanent");
+    site.run("topic delete --yes t --permanent");
     site.until_no_objects().await;
     assert_eq!(files(&bare).first(), None);
 

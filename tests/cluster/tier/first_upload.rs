@@ -26,7 +26,7 @@ async fn a_trim_that_timed_out_leaves_no_gap_after_the_tier() {
             site.cluster.restart(1).await;
             site.cluster.in_sync().await;
         }
-        site.run("topic config t --set remote.storage.enable=true");
+        site.run("topic config --yes t --set remote.storage.enable=true");
         site.until("it uploads", |it| it["tiered_end_offset"].as_u64() > Some(0)).await;
         if is_away {
             site.cluster.restart(1).await;
@@ -68,12 +68,12 @@ async fn a_topic_that_was_once_compacted_revives_no_key() {
 
     // Only the first segment is followed by so many bytes.
     let lag = "--set remote.copy.lag.ms=-1 --set remote.copy.lag.bytes=180";
-    site.run("topic config t --set cleanup.policy=delete");
-    site.run(&format!("topic config t --set remote.storage.enable=true {lag}"));
+    site.run("topic config --yes t --set cleanup.policy=delete");
+    site.run(&format!("topic config --yes t --set remote.storage.enable=true {lag}"));
     site.until("it uploads", |it| it["tiered_end_offset"].as_u64() > Some(0)).await;
     site.lead_by("2,1");
     site.cluster.other_leader("t", 0, &[1]).await;
-    site.run("topic config t --set local.retention.ms=0 --set remote.copy.lag.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0 --set remote.copy.lag.ms=0");
     site.until_evicted(4).await;
     assert_eq!(read(&site), uncompacted);
     site.cluster.finish();

@@ -8,7 +8,8 @@ use serde_json::Value;
 use super::copies::roll_back_metadata;
 use super::{Site, files, lines};
 
-const ENABLE: &str = "topic config t --set remote.storage.enable=true --set local.retention.ms=0";
+const ENABLE: &str =
+    "topic config --yes t --set remote.storage.enable=true --set local.retention.ms=0";
 
 /// Writes 30 records, and waits until they are uploaded and evicted from local disk.
 async fn write_and_evict(site: &Site) {
@@ -104,7 +105,7 @@ async fn the_objects_of_a_forgotten_topic_are_named_until_they_are_purged() {
     let id = object.iter().nth_back(3).unwrap().to_str().unwrap();
     assert!(until_condition(&site, "tier-objects-unknown").await.contains(id));
     assert!(site.attempt("doctor", "").1.contains(id));
-    site.run(&format!("tier purge --topic-id={id}"));
+    site.run(&format!("tier purge --yes --topic-id={id}"));
     site.until_no_objects().await;
     until_no_condition(&site, "tier-objects-unknown").await;
 }
@@ -170,8 +171,7 @@ async fn a_discard_gives_up_only_the_offsets_that_the_refusal_has_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_from_before_tiering_was_turned_off_is_named() {
-    let off =
-        "topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true";
+    let off = "topic config --yes t --set remote.storage.enable=false --set remote.log.delete.on.disable=true";
     let mut site = Site::start("--replication-factor 1").await;
     site.write(0..10).await;
     roll_back_metadata(&mut site, async |site| {

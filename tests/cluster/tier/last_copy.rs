@@ -43,7 +43,7 @@ pub(super) fn flip_a_bit(object: &Path) {
 }
 
 async fn evict_and_read(site: &Site, end: u32) {
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.until_evicted(end).await;
     site.run("tier check t --read");
     site.assert_has(0..end);
@@ -109,7 +109,7 @@ async fn a_follower_repairs_an_object_that_a_leader_without_its_records_has_foun
     let sound = fs::read(&object).unwrap();
     flip_a_bit(&object);
     assert_eq!(site.attempt("tier check t --read", "").0, 10);
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     eventually("it is repaired", || async {
         (fs::read(&object).unwrap() == sound).then_some(()).ok_or_else(String::new)
     })
@@ -146,7 +146,7 @@ async fn a_new_replica_copies_all_records_while_the_bucket_is_lost() {
     assert_eq!(site.attempt("tier check t", "").0, 10);
     site.lead_by("2");
     site.run(
-        "topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true",
+        "topic config --yes t --set remote.storage.enable=false --set remote.log.delete.on.disable=true",
     );
     site.assert_has(0..3);
 }
@@ -163,7 +163,7 @@ async fn a_follower_that_has_only_a_part_of_a_lost_object_keeps_it() {
         (site.objects("data").pop().unwrap(), site.bucket.with_extension("aside"));
     site.until("the trim is applied", |it| it["objects"] == 1).await;
     fs::rename(&object, &aside).unwrap();
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.until_printed("cluster status", |it| condition(it, "tier-eviction-blocked").is_object())
         .await;
     site.lead_by("2,1");
@@ -196,11 +196,11 @@ async fn a_corrupt_object_that_compaction_has_met_is_repaired() {
     }
     site.until("it uploads", |it| it["tiered_end_offset"] == 2).await;
     site.objects("data").iter().for_each(|it| flip_a_bit(it));
-    site.run("topic config t --set cleanup.policy=compact");
+    site.run("topic config --yes t --set cleanup.policy=compact");
     site.until_printed("tier check t", |it| it["partitions"][0]["corrupt"][0].is_object()).await;
     site.attempt("tier check t --read", "");
     site.run("tier repair t");
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.until_evicted(3).await;
     assert!(site.run("consume t --until-end --key-separator =").ends_with("a=2\nb=1\n"));
 }
@@ -210,7 +210,7 @@ async fn a_returning_follower_saves_the_records_of_a_lost_object() {
     let mut site = uploading("1,2,3").await;
     site.cluster.stop(3).await;
     upload_up_to(&site, 2).await;
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.until_evicted(3).await;
     let object = site.objects("data").remove(0);
     let header = fs::read(&object).unwrap()[..61].to_vec();

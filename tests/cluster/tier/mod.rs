@@ -218,9 +218,9 @@ async fn records_outlive_every_local_copy_and_go_with_a_trim() {
     site.until_no_objects().await;
     site.write(200..210).await;
     site.assert_has(200..210);
-    site.run("topic delete t");
+    site.run("topic delete --yes t");
     assert!(!site.objects("root").is_empty());
-    site.run("topic purge t");
+    site.run("topic purge t --yes");
     site.until_no_objects().await;
     site.cluster.finish();
 }
@@ -247,14 +247,14 @@ async fn uploads_leave_only_the_current_root_in_the_cache() {
 async fn turning_tiering_off_needs_a_confirmation_and_deletes_the_objects() {
     let site = Site::start("").await;
     site.write(0..10).await;
-    site.run("topic config t --set remote.log.copy.disable=true --unset local.retention.ms");
+    site.run("topic config --yes t --set remote.log.copy.disable=true --unset local.retention.ms");
     site.produce(10..20);
-    let (code, text) = site.attempt("topic config t --set remote.storage.enable=false", "");
+    let (code, text) = site.attempt("topic config --yes t --set remote.storage.enable=false", "");
     assert!(code == 1 && text.contains("remote.log.delete.on.disable=true"), "{text}");
     assert_eq!(site.attempt("tier reset", "").0, 1);
     site.assert_has(0..20);
     site.run(
-        "topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true",
+        "topic config --yes t --set remote.storage.enable=false --set remote.log.delete.on.disable=true",
     );
     site.until_no_objects().await;
     site.assert_has(10..20);

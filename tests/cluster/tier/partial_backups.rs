@@ -37,7 +37,7 @@ impl Site {
     /// Deletes topic `t` and restores it with `--partial`. Returns the cause that the restore gives
     /// for the lost part.
     fn salvage(&self) -> String {
-        self.run("topic delete t");
+        self.run("topic delete --yes t");
         let restore = format!("restore {} --topic t", self.url());
         self.assert_refused(&restore, &["t-0: ", "--partial"]);
         let report = self.run(&format!("{restore} --partial --output json"));
@@ -127,7 +127,7 @@ async fn a_partial_restore_takes_what_is_left_of_objects_lists_and_files() {
     for number in 0..3 {
         site.write(number..number + 1).await;
     }
-    site.run("topic config t --set local.retention.ms=1h");
+    site.run("topic config --yes t --set local.retention.ms=1h");
     site.until_backed_up().await;
     // One file gets both records.
     let held = site.hold_backups().await;
@@ -155,7 +155,7 @@ async fn a_partial_restore_takes_what_is_left_of_objects_lists_and_files() {
     fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();
     fs::remove_file(&objects[1]).unwrap();
     assert_eq!(site.salvage(), "offsets 1 to 1, 4 to 4 are unreadable");
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     site.write(5..6).await;
     assert_eq!(site.run("consume t --until-end"), "0\n2\n3\n5\n");
 }
@@ -175,7 +175,7 @@ async fn a_lost_abort_marker_commits_no_record() {
     producer.commit().await.unwrap();
     back_up();
     fs::remove_dir_all(backup.join("data/2")).unwrap();
-    site.run("topic delete t");
+    site.run("topic delete --yes t");
     let report =
         site.run(&format!("restore {} --topic t --partial --output json", backup.display()));
     assert!(report.contains("1 transaction with an unknown outcome"), "{report}");
@@ -198,10 +198,10 @@ async fn the_last_backup_of_a_forgotten_topic_stays_until_it_is_removed() {
     site.until_condition("backup-ahead").await;
     let generation = format!("--generation {}", kept["generation"]);
     site.assert_refused(&format!("restore {url} --topic t"), &[&generation]);
-    site.run(&format!("backup remove {url} {generation} --dry-run"));
+    site.run(&format!("backup remove --yes {url} {generation} --dry-run"));
     site.run(&format!("restore {url} --topic t {generation}"));
 
-    site.run(&format!("backup remove {url} {generation}"));
+    site.run(&format!("backup remove --yes {url} {generation}"));
     site.until_backed_up().await;
     site.until_printed("tier describe", |it| it["backups"]["problem"].is_null()).await;
     assert_ne!(site.until_more_generations().await[0], kept);
@@ -232,7 +232,7 @@ async fn a_partition_that_waits_for_a_repair_is_left_out_and_pushes_out_no_backu
         "other records may have taken its offsets"
     );
     site.until_condition("backup-ahead").await;
-    site.run(&format!("backup remove {} --generation {}", site.url(), kept["generation"]));
+    site.run(&format!("backup remove --yes {} --generation {}", site.url(), kept["generation"]));
     site.until_backed_up().await;
     let renewed = site.json(&list)["generations"][0].take();
     assert!(renewed != kept && renewed["size"] == kept["size"], "{renewed}");
@@ -257,7 +257,7 @@ async fn a_partial_restore_borrows_no_corrupt_object() {
     site.until_backed_up().await;
     let _held = site.hold_backups().await;
     flip_a_bit(&site.objects("data")[0]);
-    site.run("topic delete t");
+    site.run("topic delete --yes t");
     let report = site.run(&format!("restore {} --topic t --partial --output json", site.url()));
     assert!(report.contains("offsets 0 to 0 are unreadable"), "{report}");
     site.assert_has(1..2);

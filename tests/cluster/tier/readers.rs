@@ -23,7 +23,7 @@ async fn groups_searches_and_backups_read_the_bucket() {
 
     let backup = site.cluster.directory().join("backup").display().to_string();
     site.run(&format!("backup create {backup}"));
-    site.run("topic delete t");
+    site.run("topic delete --yes t");
     site.run(&format!("restore {backup} --topic t --skip groups"));
     site.until_evicted(100).await;
     site.assert_has(0..100);
@@ -88,7 +88,7 @@ async fn no_upload_lag_outlasts_the_deadline_of_compaction() {
             it["partitions"][0]["local_start_offset"] == 1
         })
         .await;
-        site.run(&format!("topic config {topic} --unset local.retention.ms {lag}"));
+        site.run(&format!("topic config --yes {topic} --unset local.retention.ms {lag}"));
         assert_eq!(site.attempt(&produce, "a=null\n").0, 0);
     }
     for (topic, _) in lags {
@@ -113,7 +113,7 @@ async fn the_first_commit_of_a_compacted_log_includes_its_active_segment() {
             let line = format!("produce {policy} --key-separator = --compression none");
             assert_eq!(site.attempt(&line, &record).0, 0);
         }
-        site.run(&format!("topic config {policy} --set remote.storage.enable=true"));
+        site.run(&format!("topic config --yes {policy} --set remote.storage.enable=true"));
         let tiered_end = |it: &Value| it["partitions"][0]["tiered_end_offset"].as_i64();
         let line = format!("tier describe {policy}");
         let first = site.until_printed(&line, |it| tiered_end(it) > Some(0)).await;

@@ -222,7 +222,7 @@ async fn an_upload_that_is_no_longer_wanted_leaves_no_object() {
     });
     site.produce(0..10);
     site.until("its root is refused", |it| it["problem"].is_string()).await;
-    site.run("topic config t --set remote.log.copy.disable=true --unset local.retention.ms");
+    site.run("topic config --yes t --set remote.log.copy.disable=true --unset local.retention.ms");
     site.until("it has given up", |it| it["problem"].is_null()).await;
     site.until_swept().await;
     site.assert_has(0..10);

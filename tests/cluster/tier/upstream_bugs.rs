@@ -12,14 +12,14 @@ use super::{Site, URL, lines};
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_in_both_tiers_count_once_under_every_leader() {
     let site = Site::start("").await;
-    site.run("topic config t --unset local.retention.ms --set segment.ms=1");
+    site.run("topic config --yes t --unset local.retention.ms --set segment.ms=1");
     for from in (100..160).step_by(10) {
         site.produce(from..from + 10);
     }
     let row =
         site.until("most is uploaded", |it| it["tiered_end_offset"].as_u64() >= Some(50)).await;
     let size = row["local_bytes"].as_u64().unwrap();
-    site.run(&format!("topic config t --set retention.bytes={size}"));
+    site.run(&format!("topic config --yes t --set retention.bytes={size}"));
     let mut site = site;
     for _ in 0..3 {
         let leader = site.cluster.leader("t", 0).await;
@@ -28,7 +28,7 @@ async fn bytes_in_both_tiers_count_once_under_every_leader() {
         site.cluster.in_sync().await;
     }
     site.assert_has(100..160);
-    site.run(&format!("topic config t --set retention.bytes={}", size / 2));
+    site.run(&format!("topic config --yes t --set retention.bytes={}", size / 2));
     let row =
         site.until("the oldest records go", |it| it["start_offset"].as_u64() >= Some(20)).await;
     assert!(row["start_offset"].as_u64() <= Some(30), "{row}");
@@ -103,7 +103,7 @@ async fn retention_deletes_records_that_cannot_be_uploaded() {
     let away = site.bucket.with_extension("away");
     fs::rename(&site.bucket, &away).unwrap();
     site.produce(10..20);
-    site.run("topic config t --set retention.ms=1");
+    site.run("topic config --yes t --set retention.ms=1");
     site.until("all has expired", |it| it["start_offset"] == 20 && it["local_bytes"] == 0).await;
     fs::rename(&away, &site.bucket).unwrap();
     site.until_no_objects().await;
@@ -135,7 +135,7 @@ async fn a_broker_without_the_bucket_evicts_nothing() {
 async fn a_leader_with_other_segments_uploads_each_batch_once() {
     let mut site = Site::start("").await;
     site.lead_by("1,2,3");
-    site.run("topic config t --unset local.retention.ms");
+    site.run("topic config --yes t --unset local.retention.ms");
     site.produce(0..10);
     site.cluster.stop(2).await;
     site.run("topic config t --set segment.ms=1");
@@ -148,7 +148,7 @@ async fn a_leader_with_other_segments_uploads_each_batch_once() {
     site.cluster.in_sync().await;
     site.lead_by("2,3,1");
     let row = site.until("it leads", |it| it["leader"] == 2 && it["end_offset"] == 30).await;
-    site.run("topic config t --set local.retention.ms=0");
+    site.run("topic config --yes t --set local.retention.ms=0");
     assert_eq!(site.until_evicted(30).await["remote_bytes"], row["local_bytes"]);
     site.assert_has(0..30);
     site.until_swept().await;
@@ -178,10 +178,10 @@ async fn reads_and_retention_cross_the_gaps_of_a_once_compacted_log() {
         Some(read(0)).filter(|it| it == kept).ok_or_else(|| read(0))
     })
     .await;
-    site.run("topic config t --set cleanup.policy=delete --set remote.storage.enable=true --set local.retention.ms=0");
+    site.run("topic config --yes t --set cleanup.policy=delete --set remote.storage.enable=true --set local.retention.ms=0");
     site.until_evicted(7).await;
     assert_eq!([read(0), read(1), read(4)], [kept, &kept[4..], &kept[8..]]);
-    site.run("topic config t --set retention.bytes=1 --set local.retention.bytes=1");
+    site.run("topic config --yes t --set retention.bytes=1 --set local.retention.bytes=1");
     site.until("the older objects expire", |it| it["start_offset"] == 6).await;
     assert_eq!(read(6), "d=1\n");
 }

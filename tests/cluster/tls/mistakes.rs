@@ -49,6 +49,7 @@ async fn assert_start_is_refused(site: &mut Site, id: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_an_authorizer_does_not_start_in_a_cluster_with_acls() {
     let mut site = with_sasl(&SEPARATE, ["SASL_PLAINTEXT"; 2], "PLAIN");
+    site.nodes[1].set("admin.anonymous", "");
     site.nodes[1].set(CLASS, "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     site.nodes[1].set("super.users", "User:CN=client,O=test");
     site.start().await;

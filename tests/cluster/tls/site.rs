@@ -64,6 +64,7 @@ impl Site {
             "controller.listener.names=CONTROLLER".to_owned(),
             "inter.broker.listener.name=INTERNAL".to_owned(),
             "ssl.client.auth=required".to_owned(),
+            "admin.anonymous=loopback".to_owned(),
         ];
         common.extend(site.stores("external", &site.ca));
         for (name, protocol) in [("controller", controller), ("internal", internal)] {

@@ -94,7 +94,7 @@ async fn a_forbidden_command_changes_nothing_and_fails_its_dry_run() {
         admin.run(&format!("group reset-offsets g --topic {topic} --to earliest"), 0, "");
     }
     for (line, needs) in [
-        ("topic delete open secret", r#"Delete on the topic "secret""#),
+        ("topic delete --yes open secret", r#"Delete on the topic "secret""#),
         ("group reset-offsets g --all-topics --to latest", r#"Read on the topic "secret""#),
         ("topic trim secret --to end", "Delete on the topic"),
         ("group delete g", "Delete on the group"),
@@ -107,7 +107,7 @@ async fn a_forbidden_command_changes_nothing_and_fails_its_dry_run() {
     admin.run("group describe g", 0, "total lag: 2");
     // As in Kafka, Delete on the cluster covers every topic.
     admin.run("acl add --user bob --operation all --cluster", 0, "added");
-    bob.run("topic delete open secret", 0, "deleted secret");
+    bob.run("topic delete --yes open secret", 0, "deleted secret");
     cluster.finish();
 }
 
@@ -134,8 +134,8 @@ async fn a_terminal_is_asked_before_an_internal_topic_loses_its_records() {
         text
     };
     on_terminal("group reset-offsets g --topic t --to earliest", "no", 0, false);
-    let change = "topic config __consumer_offsets --set cleanup.policy=delete";
-    let delete = "topic delete __consumer_offsets";
+    let change = "topic config --yes __consumer_offsets --set cleanup.policy=delete";
+    let delete = "topic delete --yes __consumer_offsets";
     for line in [change, delete] {
         assert!(on_terminal(line, "no", 1, true).contains("nothing was"));
         let dry_run = on_terminal(&format!("{line} --dry-run"), "no", 0, false);

@@ -10,11 +10,11 @@ fn an_unknown_ambiguous_or_taken_name_changes_nothing() {
 id_of() { kontiki topic list --deleted --output json | grep -o '"topic_id": *"[^"]*' | cut -d'"' -f4 | sed -n "$1p"; }
 make() { kontiki topic create "$1" --partitions 1; kontiki produce "$1" <<<"$2"; }
 make t lost
-ends 0 'cannot be undone' kontiki topic delete t
+ends 0 'cannot be undone' kontiki topic delete --yes t
 ends 1 'topic.undelete.window.ms is 0' kontiki topic undelete t
 ends 1 'cannot be set for one broker' kontiki broker config 1 --set topic.undelete.window.ms=1d
 kontiki broker config --set topic.undelete.window.ms=1d
-for value in first second; do make t $value; ends 0 'kontiki topic undelete t' kontiki topic delete t; done
+for value in first second; do make t $value; ends 0 'kontiki topic undelete t' kontiki topic delete --yes t; done
 make t third
 first=$(id_of 1) second=$(id_of 2)
 ends 2 'required' kontiki topic undelete
@@ -30,7 +30,7 @@ ends 0 '"status":409' http POST "/v1/deleted-topics/$first/undelete" '{}'
 same "$(id_of 1) $(id_of 2) $(values t)" "$first $second third"
 
 ends 0 'undeleted t as u (1 partition)' kontiki topic undelete --id "$first" --as u
-ends 0 '"replaced_topic_id": "' http POST "/v1/deleted-topics/$second/undelete" '{"replace": true}'
+ends 0 '"replaced_topic_id": "' http POST "/v1/deleted-topics/$second/undelete?force=true" '{"replace": true}'
 same "$(values u) $(values t)" 'first second'
 kontiki topic protect t
 ends 1 'kontiki topic unprotect t' kontiki topic undelete t --replace
@@ -39,23 +39,23 @@ kontiki restore saved --topic t --as copy
 same "$(values copy)" second
 kontiki topic unprotect t
 kontiki topic undelete t --as v
-kontiki topic delete t u v
+kontiki topic delete --yes t u v
 ends 1 'no deleted topic matches' kontiki topic undelete --since 2099-01-01T00:00:00Z
 ends 1 '--as names one topic' kontiki topic undelete --since 1h --as w
 kontiki topic undelete --since 1h
 same "$(values t) $(values u) $(values v)" 'second first third'
 ends 0 'undeleted as v' kontiki metadata log
 
-kontiki topic delete t u
-kontiki topic delete v --permanent
-ends 1 'kontiki topic purge t --all' kontiki topic delete t --permanent --if-exists
+kontiki topic delete --yes t u
+kontiki topic delete --yes v --permanent
+ends 1 'kontiki topic purge t --all' kontiki topic delete --yes t --permanent --if-exists
 ends 0 'kontiki topic purge t --all' http DELETE '/v1/topics/t?permanent=true'
 make t fourth
-ends 0 'still keeps 1 deleted topic with the name t' kontiki topic delete t --permanent
-kontiki topic purge t
-same "$(http DELETE "/v1/deleted-topics/$first")" ''
+ends 0 'still keeps 1 deleted topic with the name t' kontiki topic delete --yes t --permanent
+kontiki topic purge t --yes
+same "$(http DELETE "/v1/deleted-topics/$first?force=true")" ''
 make w gone
-same "$(http DELETE '/v1/topics/w?permanent=true')" ''
+same "$(http DELETE '/v1/topics/w?permanent=true&force=true')" ''
 kontiki bench produce --records 10 >/dev/null
 ends 0 '"topics": []' http GET /v1/deleted-topics
 "#,
@@ -79,8 +79,8 @@ done
 as() { KONTIKI_COMMAND_CONFIG=$1.properties kontiki "${@:2}"; }
 kontiki topic create team.a
 kontiki topic create payroll
-kontiki topic delete payroll
-as ada topic delete team.a
+kontiki topic delete --yes payroll
+as ada topic delete --yes team.a
 listed=$(as bob topic list --deleted)
 [[ $listed == *team.a*User:ada* && $listed != *payroll* ]]
 ends 1 'no deleted topic matches "payroll"' as ada topic purge payroll
@@ -102,10 +102,10 @@ fn a_lower_default_retention_considers_deleted_topics() {
 kontiki broker config --set topic.undelete.window.ms=1d
 kontiki topic create prod.d --partitions 1
 kontiki produce prod.d <<<kept
-kontiki topic delete prod.d
+kontiki topic delete --yes prod.d
 ends 0 'records of 1 deleted topic' kontiki broker config --set log.retention.ms=2s --dry-run
 kontiki topic protect --prefix prod.
-ends 1 'lower retention.ms of deleted topic prod.d' kontiki broker config --set log.retention.ms=2s
+ends 1 'lower retention.ms of deleted topic prod.d' kontiki broker config --yes --set log.retention.ms=2s
 "#,
     );
 }
@@ -117,7 +117,7 @@ fn a_consumer_that_has_committed_nothing_stops_the_reuse_of_its_topics_name() {
         r#"
 kontiki broker config --set topic.undelete.window.ms=1d
 kontiki topic create t --partitions 1
-kontiki topic delete t
+kontiki topic delete --yes t
 kontiki topic create t --partitions 1
 kontiki consume t --group g >/dev/null 2>&1 &
 trap "kill $!" EXIT

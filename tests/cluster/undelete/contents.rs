@@ -39,8 +39,8 @@ async fn a_topic_whose_name_was_used_again_returns_on_a_broker_that_missed_it_al
     cluster.restart(3).await;
     cluster.in_sync().await;
 
-    broker.ok("topic delete u");
-    broker.ok("topic undelete u --as t --replace");
+    broker.ok("topic delete --yes u");
+    broker.ok("topic undelete u --as t --replace --yes");
     broker.ok("topic undelete t --as v");
     cluster.ids().into_iter().for_each(|id| cluster.kill(id));
     cluster.ids().into_iter().for_each(|id| cluster.launch(id));
@@ -68,7 +68,7 @@ async fn transactions_that_span_a_deletion_end_in_the_deleted_topic_too() {
     let mut committed = server.begin("one", "t", "committed").await;
     let mut aborted = server.begin("two", "t", "aborted").await;
     let mut late = server.begin("three", "t", "late").await;
-    server.ok("topic delete t");
+    server.ok("topic delete --yes t");
     server.ok("topic create t --partitions 1");
     committed.commit().await.unwrap();
     server.crash().await;
@@ -122,9 +122,10 @@ async fn clients_and_views_see_nothing_of_a_deleted_topic() {
         seen += &format!("{answer:?}");
     }
     assert!(!seen.contains(&id.to_string()), "{seen}");
-    for line in
-        [format!("topic describe {hidden}"), format!("topic config {hidden} --set retention.ms=1")]
-    {
+    for line in [
+        format!("topic describe {hidden}"),
+        format!("topic config --yes {hidden} --set retention.ms=1"),
+    ] {
         server.run(&line, 1);
     }
     assert!(server.ok("topic list --deleted")[0]["size_bytes"].as_u64() > Some(0));
@@ -142,11 +143,11 @@ async fn a_deleted_mirror_returns_as_an_ordinary_topic_and_a_link_follows_an_und
     for topic in ["kept", "left"] {
         target.mirrors("l", topic, log(0..1, "0:a")).await;
     }
-    source.ok("topic delete kept left");
+    source.ok("topic delete --yes kept left");
     for topic in ["kept", "left"] {
         target.mirror_has("l", topic, serde_json::json!({ "state": "FAILED" })).await;
     }
-    target.ok("topic delete left");
+    target.ok("topic delete --yes left");
     source.ok("topic undelete kept");
     source.write("kept", "b").await;
     target.ok("link resume l");

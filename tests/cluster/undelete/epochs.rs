@@ -57,7 +57,7 @@ async fn a_new_topic_starts_above_the_epochs_of_a_deleted_one() {
     let seen = epochs(&server)[0];
     assert!(seen > 0, "a restart raises the epoch");
 
-    server.ok("topic delete t");
+    server.ok("topic delete --yes t");
     server.ok("topic create t --partitions 2");
     let new = epochs(&server);
     assert!(new.len() == 2 && new.iter().all(|epoch| *epoch > seen), "{new:?} after {seen}");

@@ -15,7 +15,7 @@ async fn each_deadline_is_fixed_at_its_deletion() {
         server.ok(&format!("broker config --set topic.undelete.window.ms={window}"));
         server.ok(&format!("topic create {topic} --partitions 1 -c file.delete.delay.ms=0"));
         server.write(topic, "a").await;
-        server.ok(&format!("topic delete {topic}"));
+        server.ok(&format!("topic delete --yes {topic}"));
     }
     becomes("the directories", 1, async || log_directories(&server.directory).len()).await;
     server.refused("topic undelete short", &["there are long (--id"]);
@@ -31,7 +31,7 @@ async fn a_disk_that_is_short_gets_the_space_of_deleted_topics() {
         server.ok(&format!("topic create {topic} --partitions 1"));
     }
     server.write("full", "a").await;
-    server.ok("topic delete empty full");
+    server.ok("topic delete --yes empty full");
     let audit = server.directory.join("audit.log");
     server.node.set("audit.log.file", audit.to_str().unwrap());
     server.node.set("log.dirs.min.free", "1000000000000000");
@@ -53,7 +53,7 @@ async fn a_deleted_topic_that_is_offline_blocks_no_stop_and_no_transaction_of_it
     let broker = Broker::of(&cluster, 1);
     broker.ok("topic create t --assign 0=3");
     broker.begin("warm", "t", "a").await.commit().await.unwrap();
-    broker.ok("topic delete t");
+    broker.ok("topic delete --yes t");
     broker.ok("broker safe-to-stop 3");
     cluster.stop(3).await;
     broker.ok("topic create t --assign 0=1,2");
@@ -85,7 +85,7 @@ async fn emptying_a_log_directory_moves_deleted_topics_too() {
     server.ok("topic create t --partitions 1");
     server.write("t", "a").await;
     let used = usize::from(log_directories(&dirs[0]).is_empty());
-    server.ok("topic delete t");
+    server.ok("topic delete --yes t");
     let is_renamed = async || log_directories(&dirs[used]).iter().all(|it| it.starts_with('~'));
     becomes("the rename", true, is_renamed).await;
     let [from, to] = [used, 1 - used].map(|index| dirs[index].display());

@@ -74,7 +74,7 @@ async fn a_use_outlives_its_broker_and_keeps_a_topic_off_the_unused_list() {
 
     // Nobody could use a topic while it was deleted.
     let deleted_ms = kontiki_protocol::types::time::wall_ms();
-    command(&cluster, "topic delete idle");
+    command(&cluster, "topic delete --yes idle");
     command(&cluster, "topic undelete idle");
     wait_for(&cluster, "topic describe idle", |it| {
         it[0]["last_use"]["observed_since_ms"].as_i64() >= Some(deleted_ms)
@@ -82,7 +82,7 @@ async fn a_use_outlives_its_broker_and_keeps_a_topic_off_the_unused_list() {
     .await;
 
     // A new topic of the same name has no past.
-    command(&cluster, "topic delete written --permanent");
+    command(&cluster, "topic delete --yes written --permanent");
     command(&cluster, "topic create written");
     wait_for(&cluster, "topic list --unused 1s", |it| names(it).contains(&"written")).await;
     cluster.finish();

@@ -11,7 +11,7 @@ fn a_topic_is_deleted_where_a_directory_with_an_open_file_cannot_be_renamed() {
     let script = r#"for topic in gone kept gone; do
           "$0" topic create $topic
           echo first | "$0" produce $topic
-          [ $topic = kept ] || "$0" topic delete $topic
+          [ $topic = kept ] || "$0" topic delete $topic --yes
         done
         echo second | "$0" produce kept && "$0" consume kept --until-end && "$0" cluster status"#;
     let mut dev = command("dev --nodes 1 -- sh -ec");
@@ -27,7 +27,7 @@ fn a_topic_that_differs_only_in_case_names_the_owner_of_its_directory() {
     let script = r#""$0" topic create Orders && "$0" topic create orders
         echo kept | "$0" produce Orders
         ln -s Orders-0 "$KONTIKI_DEV_DATA/node-1/logs/orders-0"
-        echo refused | "$0" produce orders --timeout 5 || "$0" topic delete orders
+        echo refused | "$0" produce orders --timeout 5 || "$0" topic delete orders --yes
         "$0" consume Orders --until-end"#;
     let mut dev = command("dev --nodes 1 -- sh -ec");
     let program = dev.get_program().to_owned();

@@ -112,7 +112,7 @@ kinds! {
     BROKER_DRAINED = warning "broker-drained",
         "restart or undrain the broker when its maintenance is over";
     REPLICATION_FACTOR_LOW = warning "replication-factor-low",
-        "`kontiki topic alter TOPIC --replication-factor N` adds replicas, or accepts the current number";
+        "it gains replicas once their brokers are up and no operation runs; `kontiki topic alter TOPIC --replication-factor N` chooses a factor";
     AUTHORIZER_MISMATCH = warning "authorizer-mismatch",
         "correct the settings files, and restart those nodes";
     METADATA_DISK_FULL = warning "metadata-disk-full",
@@ -121,8 +121,16 @@ kinds! {
         "check `df`, `df -i` and the open-file limit; writes that need a new file fail meanwhile";
     DISK_FILLING = warning "disk-filling",
         "`kontiki broker list` shows the time and the topics; shorten their retention, add space, or move replicas";
+    DATA_LOST = warning "data-lost",
+        "restore what you need from -stray directories or a backup, and repeat lost changes; then run `kontiki cluster confirm-losses`";
     GROUP_LOST_RECORDS = warning "group-lost-records",
         "`kontiki group describe GROUP` shows the partitions until its consumers skip ahead; delete the group if it is abandoned";
+    GROUP_BEYOND_END = warning "group-beyond-end",
+        "`kontiki group describe GROUP` shows the partition; stop the group, and run `kontiki group reset-offsets`";
+    TOO_FEW_VOTERS = warning "too-few-voters",
+        "make three nodes voters with `kontiki quorum add`";
+    VOTERS_SPLIT = warning "voters-split",
+        "repair the network between them before you stop the active controller";
     GROUP_NEAR_LOSS = warning "group-near-loss",
         "`kontiki group describe GROUP` shows the time left; start its consumers, raise the retention, or delete the group";
     EXPIRY_SUSPENDED = warning "expiry-suspended",

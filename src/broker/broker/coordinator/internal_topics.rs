@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::broker::Broker;
 use crate::controller::{
@@ -11,8 +11,10 @@ use crate::controller::{
 use crate::coordinator::{BATCH_SIZE_MAX, InternalTopic, partition_of};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::ErrorCode;
 use crate::types::gather::Gather;
+use crate::types::{TopicId, time};
 use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
@@ -24,6 +26,10 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(8);
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a controller did not do it.
 const RAISE_RETRY: Duration = Duration::from_secs(1);
+
+const REFUSED_FOR: Duration = Duration::from_secs(60);
+/// The most partitions of users' topics that one broker has gain replicas at a time.
+const MOVES_MAX: usize = 50;
 
 /// How an internal topic is made.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -153,30 +159,46 @@ impl Broker {
     }
 }
 
-/// Gives internal topics that were made when there were few brokers the replicas that they should have.
+/// Gives the topics that were made when there were few brokers the replicas that they should have: internal ones, and
+/// those with the default factor.
 pub(in crate::broker) async fn keep_replicated(broker: Weak<Broker>) {
     let Some(mut images) = broker.upgrade().map(|broker| broker.control.images()) else { return };
+    // The topics whose raise was refused, until when they give way to the others.
+    let mut refused = BTreeMap::<TopicId, Instant>::new();
     loop {
         let image = images.borrow_and_update().clone();
         let Some(broker) = broker.upgrade() else { return };
-        let raised = broker.raised(&image);
-        if !raised.is_empty() {
-            let count = raised.len();
+        refused.retain(|_, until| time::now() < *until);
+        let raised = broker.raised(&image, &refused);
+        let topics = Vec::from_iter(raised.iter().map(|it| it.partition.topic_id));
+        let count = raised.len();
+        if count > 0 {
             let request = ControllerRequest::Reassign { partitions: raised };
             let call = ControllerCall::new(PRINCIPAL, request);
             match broker.control.submit(call, RAISE_TIMEOUT).await {
-                Ok(Ok(_)) => info!(count, "raising the replication factor of internal topics"),
+                Ok(Ok(reply)) => {
+                    info!(count, "raising replication factors");
+                    let results = if let ControllerReply::Reassign { results, .. } = reply { results } else { Vec::new() };
+                    for (topic_id, refusal) in topics.into_iter().zip(results).filter_map(|(id, it)| Some((id, it.err()?))) {
+                        if refused.insert(topic_id, time::now() + REFUSED_FOR).is_none() {
+                            warn!(%topic_id, %refusal, "cannot raise the replication factor of a topic");
+                        }
+                    }
+                }
                 Ok(Err(refusal)) => {
-                    warn!(%refusal, "cannot raise the replication factor of internal topics; retrying")
+                    warn!(%refusal, "cannot raise replication factors; retrying")
                 }
                 Err(error) => {
-                    warn!(%error, "reassignment of internal topics not confirmed; retrying")
+                    warn!(%error, "raise of replication factors not confirmed; retrying")
                 }
             }
+        }
+        // The scan of many topics does not run for every change of the metadata.
+        if count > 0 || !refused.is_empty() || !image.rows::<WantedFactor>().is_empty() {
             tokio::time::sleep(RAISE_RETRY).await;
         }
         drop(broker);
-        if images.changed().await.is_err() {
+        if refused.is_empty() && images.changed().await.is_err() {
             return;
         }
     }
@@ -184,7 +206,7 @@ pub(in crate::broker) async fn keep_replicated(broker: Weak<Broker>) {
 
 impl Broker {
     /// The partitions to which replicas are to be added, if that is for this broker to see to.
-    fn raised(&self, image: &MetadataImage) -> Vec<Reassignment> {
+    fn raised(&self, image: &MetadataImage, refused: &BTreeMap<TopicId, Instant>) -> Vec<Reassignment> {
         let leads_first = |topic: &str| {
             let first = image.topic(topic).and_then(|topic| topic.partition(0));
             first.is_some_and(|first| first.leader == self.node_id())
@@ -194,7 +216,17 @@ impl Broker {
             .is_registry_topic(SCHEMAS_TOPIC)
             .then_some((SCHEMAS_TOPIC, &self.config.internal_topics.offsets));
         let led = internal.into_iter().chain(schemas).filter(|(topic, _)| leads_first(topic));
-        led.flat_map(|(topic, config)| raise(image, topic, config.replication_factor)).collect()
+        let mut raised = Vec::from_iter(led.flat_map(|(topic, config)| raise(image, topic, config.replication_factor)));
+        // An operation has planned with the present replicas, and may be throttled.
+        if image.brokers.len() > 1 && image.running_operation().is_none() {
+            let wanted = image.rows::<WantedFactor>();
+            let wanted = wanted.iter().filter_map(|(id, factor)| Some((image.live_topic(id)?, factor.0)));
+            let wanted = Vec::from_iter(wanted.filter(|(topic, _)| leads_first(&topic.name) && !refused.contains_key(&topic.topic_id)));
+            let moving = wanted.iter().flat_map(|(topic, _)| &topic.partitions).filter(|it| it.is_moving()).count();
+            let moves = wanted.iter().flat_map(|(topic, factor)| raise(image, &topic.name, factor.cast_signed()));
+            raised.extend(moves.take(MOVES_MAX.saturating_sub(moving)));
+        }
+        raised
     }
 }
 

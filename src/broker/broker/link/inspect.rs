@@ -165,7 +165,7 @@ impl Broker {
         }
         plan.brokers(&brokers.unwrap_or_default(), self.config.creates_topics, notes);
         planned_settings(&source, &plan, notes).await;
-        match planned_acls(&source, &plan, notes).await {
+        match planned_acls(&source, &plan, true, notes).await {
             Ok(acls) => found.acl_count = acls.count,
             Err(refusal) => notes.push(Subject::Link.problem(refusal.message)),
         }

@@ -217,10 +217,11 @@ mod tests {
         let mut lags = Lags::default();
         lags.add(vec![of("done", &[(0, 100)]), of("ahead", &[(0, 90), (1, 70)])], lag, 2);
         lags.add(vec![of("slow", &[(0, 1), (1, 2)]), of("offline", &[(0, 0), (2, 0)])], lag, 2);
+        lags.add(vec![of("near", &[(0, 90), (1, 50)])], lag, 2);
         let unstarted = vec![(1, Unstarted::AtReset)];
         lags.add(vec![Positions { unstarted, ..of("unlocated", &[(0, 0)]) }], lag, 2);
         let row = |lag, group: &str| (Reverse(lag), group.into(), "t".into());
-        let highest = vec![row(147, "slow"), row(10, "ahead")];
-        assert_eq!(lags, Lags { highest, over_limit: 1, unavailable: 2 });
+        let highest = vec![row(147, "slow"), row(10, "near")];
+        assert_eq!(lags, Lags { highest, over_limit: 1, unavailable: 3 });
     }
 }

@@ -6,6 +6,7 @@ use super::error::FollowerError;
 use super::state::State;
 use crate::controller::{LogPosition, Provenance, spans_epoch_gap};
 use crate::metadata::PartitionImage;
+use crate::metadata::losses::Loss;
 use crate::protocol::native::Subscription;
 use crate::replication::{Context, FollowerRefusal, Reset};
 use crate::types::log::{error, warn};
@@ -127,8 +128,8 @@ impl Partition {
         true
     }
 
-    /// Saves the records that a follower is about to truncate if an election did not see them: they may
-    /// have been acknowledged. Returns true if there are such records, in which case the log may be
+    /// Saves and reports the records that a follower is about to truncate if an election did not see them, or was
+    /// unclean: they may have been acknowledged. Returns true if there are such records, in which case the log may be
     /// truncated below its high watermark.
     pub(super) fn save_uncompared(
         &self,
@@ -136,20 +137,39 @@ impl Partition {
         reset: &Result<Reset, FollowerRefusal>,
     ) -> Result<bool, FollowerError> {
         let from: Offset = match *reset {
-            Ok(Reset::TruncateTo(offset))
+            Ok(Reset::TruncateTo(offset) | Reset::RestartAt(offset))
             | Err(FollowerRefusal::BelowHighWatermark { offset, .. }) => offset,
             _ => return Ok(false),
         };
         let (partition, to) = (self.name(), self.log.end_offset());
-        if from >= to || !self.predates_partial_election(state) {
+        let is_partial = self.predates_partial_election(state);
+        if from >= to || !(is_partial || self.is_of_before_unclean_election()) {
             return Ok(false);
         }
         if self.log.is_damaged() || self.log.start_offset() >= to {
             return Ok(true);
         }
-        let saved = self.log.save_tail(from)?;
+        let saved = match self.log.save_tail(from) {
+            // The loss was accepted with the election, so the copy must not keep the replica out of the ISR.
+            Err(error) if !is_partial && error.is_full() => None,
+            saved => Some(saved?),
+        };
+        if !self.predates_truncation() {
+            self.events.lost(Loss::Records {
+                topic: partition.topic.to_string(),
+                partition: partition.partition,
+                node: self.me,
+                from: from.max(self.log.start_offset()),
+                to,
+                is_saved: saved.is_some(),
+            });
+        }
+        let Some(saved) = saved else {
+            warn!(%partition, from, to, "no room to save the records that the leader lacks");
+            return Ok(true);
+        };
         let saved = saved.display();
-        if reset.is_ok() || self.predates_truncation() {
+        if reset.is_ok() || !is_partial || self.predates_truncation() {
             warn!(
                 %partition, from, to, %saved,
                 "saved records that the leader lacks before truncating; `kontiki log dump` reads them"

@@ -26,6 +26,9 @@ pub trait PartitionEvents: Send + Sync {
     fn isr_change_wanted(&self, partition: TopicIdPartition);
     /// The partition has no leader, or a contested one: report its log position to the controller.
     fn comparison_wanted(&self, _partition: TopicIdPartition) {}
+    /// The replica gives up records that may have been acknowledged.
+    fn lost(&self, _loss: crate::metadata::losses::Loss) {}
+
     /// The high watermark moved. Repeated every few seconds while it keeps moving.
     fn written(&self, _partition: TopicIdPartition) {}
     /// Writes wait, and have made no progress for longer than a slow follower can explain. Repeated at each tick.

@@ -21,7 +21,7 @@ pub(in crate::broker) struct Unread {
     pub(in crate::broker) first: Option<FirstBatch>,
     /// True if the consumer must wait for an open transaction before it gets that batch.
     pub(in crate::broker) is_blocked: bool,
-    /// The size of the unread batches, estimated from the average size per offset.
+    /// The size of the unread batches. For those only in the bucket, it is estimated from the average size per offset.
     pub(in crate::broker) bytes: i64,
 }
 
@@ -74,12 +74,16 @@ impl Partition {
         if is_blocked {
             first = self.first_local_batch(from.max(stable)..high_watermark)?;
         }
-        let local = (self.log.size(), self.log.end_offset() - self.log.start_offset());
-        let remote =
-            row.as_ref().and_then(|it| it.live_root()).map(|it| (it.size, it.end - it.base));
-        let (size, offsets) = remote.filter(|it| it.1 > local.1).unwrap_or(local);
-        let bytes = i128::from(size) * i128::from(high_watermark.saturating_sub(from).max(0))
-            / i128::from(offsets.max(1));
+        let local_start = self.log.start_offset();
+        let local = match from < high_watermark {
+            true => self.log.size_from(from.max(local_start)).map_err(|it| unreadable(&it))?,
+            false => 0,
+        };
+        let remote = row.as_ref().and_then(|it| it.live_root()).map_or(0, |it| {
+            i128::from(it.size) * i128::from((local_start - from).max(0))
+                / i128::from((it.end - it.base).max(1))
+        });
+        let bytes = i128::from(local) + remote;
         let lost = start.saturating_sub(offset).max(0);
         Ok(Unread {
             high_watermark,

@@ -53,6 +53,8 @@ impl Broker {
         // A recovered quorum may have forgotten `_schemas`, or which of its replicas are complete.
         let recoveries = quorum_recovery_count(&image);
         let era = if recoveries > 0 { format!("/{recoveries}") } else { String::new() };
+        // So may a sole voter with older metadata. Its broker reports the log that it sets aside.
+        let has_lost = image.loss_count() > 0;
         let writer = format!("{cluster}/{topic}/{}{era}", loss.unwrap_or(LeaderEpoch::NONE));
         let (level, size_max) = (schemas::default_level(&image), self.config.schemas_size_max);
         let (is_quick, request, is_visible) =
@@ -66,6 +68,7 @@ impl Broker {
                 writer: &writer,
                 may_lack_ids: loss.is_some()
                     || recoveries > 0
+                    || has_lost
                     || snapshot.end.is_some_and(|it| it.offset > 0),
                 cluster_id: &cluster.to_string(),
                 wall_ms,

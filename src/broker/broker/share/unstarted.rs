@@ -3,13 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::broker::Broker;
-use crate::coordinator::group::positions::{Positions, Unstarted};
+use crate::coordinator::group::positions::{AT_END, Positions, Unstarted};
 use crate::metadata::config::OffsetReset;
 use crate::protocol::native::OffsetQuery;
-use crate::types::{NodeId, Offset, TopicIdPartition, time};
-
-/// The position of a group that will start at the latest offset, whatever that is at its first fetch. Its lag is 0.
-const AT_END: Offset = Offset::MAX;
+use crate::types::{NodeId, TopicIdPartition, time};
 
 impl Broker {
     /// Returns the offset query that the group's `share.auto.offset.reset` stands for at the current time.

@@ -13,7 +13,7 @@ use crate::broker::partition::unread::Unread;
 use crate::broker::tier::Waiting;
 use crate::broker::{Broker, cold_read, disk_watch};
 use crate::controller::{Refusal, invalid};
-use crate::coordinator::group::positions::Positions;
+use crate::coordinator::group::positions::{Positions, known_lag};
 use crate::metadata::config::TopicConfig;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::OffsetQuery;
@@ -107,9 +107,14 @@ impl Backlog {
         }
     }
 
-    /// Combines the backlogs of several partitions. `None` if there is none, or if one is unknown.
+    /// Combines the backlogs of several partitions. `None` if there is none. If one is unknown, so is the result, unless
+    /// another has a loss or is near one: the result then has that, and no age.
     pub fn worst(all: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
-        all.into_iter().reduce(|one, other| Some(one?.and(other?)))?
+        const UNKNOWN: Backlog = Backlog { age_ms: None, has_unread: true, ..Backlog::NONE };
+        let mut is_whole = true;
+        let each = all.into_iter().inspect(|it| is_whole &= it.is_some());
+        let worst = each.map(|it| it.unwrap_or(UNKNOWN)).reduce(Self::and)?;
+        (is_whole || worst.lost > 0 || worst.is_near_loss).then_some(worst)
     }
 
     fn and(self, other: Self) -> Self {
@@ -173,6 +178,17 @@ impl Backlogs {
         self.answers
             .get(&(TopicIdPartition { topic_id: positions.topic_id, partition }, offset))
             .copied()
+            .filter(|(end, _)| known_lag(*end, offset).is_some())
+    }
+
+    /// Whether the group has an offset beyond the end of its partition.
+    pub(super) fn is_beyond_end(&self, positions: &Positions) -> bool {
+        positions.offsets.iter().any(|&(partition, offset)| {
+            let id = TopicIdPartition { topic_id: positions.topic_id, partition };
+            self.answers
+                .get(&(id, offset))
+                .is_some_and(|(end, _)| known_lag(*end, offset).is_none())
+        })
     }
 
     /// The lag of a group in one topic. `None` unless it is known in every partition.
@@ -183,7 +199,7 @@ impl Backlogs {
         })
     }
 
-    /// The backlog of a group in one topic. `None` unless it is known in every partition.
+    /// The backlog of a group in one topic. It is unknown as in [`Backlog::worst`].
     pub fn of(&self, positions: &Positions) -> Option<Backlog> {
         let all = positions.offsets.iter().map(|it| Some(self.at(positions, *it)?.1));
         Backlog::worst(all).filter(|_| positions.unstarted.is_empty())
@@ -354,7 +370,9 @@ mod tests {
             Backlog::worst([Some(young), Some(ageless)]),
             Some(Backlog { lost: 2, ..ageless })
         );
-        assert_eq!((Backlog::worst([Some(young), None]), Backlog::worst([])), (None, None));
+        assert_eq!((Backlog::worst([Some(Backlog::NONE), None]), Backlog::worst([])), (None, None));
+        let partial = Backlog::worst([Some(young), None]).map(|it| (it.lost, it.age_ms));
+        assert_eq!(partial, Some((2, None)), "a known loss is reported");
     }
 
     #[test]
@@ -371,7 +389,7 @@ mod tests {
             backlogs.lag(&Positions { group, topic, topic_id, offsets, unstarted })
         };
         assert_eq!(lag(&[(0, 90), (1, 2)], vec![]), Some(58));
-        assert_eq!(lag(&[(0, 90), (1, 70)], vec![]), Some(10));
+        assert_eq!(lag(&[(0, 90), (1, 70)], vec![]), None, "an offset is beyond the end");
         assert_eq!(lag(&[(0, 90), (2, 0)], vec![]), None);
         assert_eq!(lag(&[(0, 90), (3, 2)], vec![]), Some(15), "its backlog is unreadable");
         assert_eq!(lag(&[(0, 90)], vec![(1, Unstarted::AtReset)]), None);

@@ -129,6 +129,18 @@ impl History {
             let rate = self.growth(&series.sizes);
             growing.push((Some(*id), rate, self.headroom(series, &topics[id], rate) / rate));
         }
+        // Topics that are each written for a moment have no trend, but their sum has.
+        let sizes = |at: usize| self.topics.values().map(|it| it.sizes[at]).sum::<f64>();
+        let of_each: f64 = growing[1..].iter().map(|it| it.1).sum();
+        let rest = self.growth(&(0..self.len()).map(sizes).collect()) - of_each;
+        // Rounding leaves a small rest where there is none.
+        growing.extend((rest > of_each / 100.0).then(|| {
+            let risen = self.topics.iter().filter(|(_, it)| it.sizes.back() > it.sizes.front());
+            let kept_ms = risen
+                .map(|(id, _)| topics[id].retention.ms)
+                .map(|ms| if ms < 0 { f64::INFINITY } else { ms as f64 });
+            (None, rest, kept_ms.fold(0.0, f64::max))
+        }));
         growing.retain(|it| it.1 > 0.0 && it.2 > 0.0);
         growing.sort_by(|left, right| left.2.total_cmp(&right.2));
         let rate = growing.iter().fold(0.0, |sum, it| sum + it.1);

@@ -38,6 +38,8 @@ pub(in crate::broker) struct GroupRisks(Mutex<BTreeMap<i32, Shard>>);
 struct Shard {
     /// The known backlogs, and whether each is exempt from conditions.
     backlogs: Vec<(Pair, Backlog, bool)>,
+    /// The groups with an offset beyond the end of a partition.
+    beyond_end: BTreeSet<Arc<str>>,
     /// The largest number of lost offsets, and when a loss was last seen.
     losses: BTreeMap<Pair, (i64, i64)>,
 }
@@ -90,7 +92,15 @@ impl GroupRisks {
             let records = count(usize::try_from(*number).unwrap_or(usize::MAX), "record");
             (*group, format!("lost up to {records}: deleted before it read them"))
         });
+        let beyond = shards.values().flat_map(|it| &it.beyond_end).map(|it| {
+            (
+                &**it,
+                "has an offset beyond the end of a partition, and will skip the records up to it"
+                    .to_owned(),
+            )
+        });
         for (kind, groups) in [
+            (&kinds::GROUP_BEYOND_END, Vec::from_iter(beyond)),
             (&kinds::GROUP_LOST_RECORDS, Vec::from_iter(lost)),
             (&kinds::GROUP_NEAR_LOSS, Vec::from_iter(near)),
         ] {
@@ -202,7 +212,12 @@ impl Broker {
             ((it.group.clone(), it.topic.clone()), backlog, is_exempt)
         });
         let sampled = sampled.collect();
-        risks.0.lock().entry(shard).or_default().update(sampled, time::steady_ms());
+        let beyond =
+            positions.iter().filter(|it| backlogs.is_beyond_end(it) && !ignored(&it.group));
+        let mut shards = risks.0.lock();
+        let shard = shards.entry(shard).or_default();
+        shard.beyond_end = beyond.map(|it| it.group.clone()).collect();
+        shard.update(sampled, time::steady_ms());
     }
 }
 

@@ -5,6 +5,7 @@
 //! each time it syncs with the source. The differences (`Note`) appear in the output of the other link commands, and
 //! among the problems that the cluster reports for the link.
 
+mod acl_scope;
 mod acls;
 mod clients;
 mod configs;
@@ -14,7 +15,7 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::acls::{AclChanges, is_copied_acl};
+pub use self::acls::{AclChanges, AclFacts, is_copied_acl, needs_groups};
 pub use self::clients::SettingKind;
 pub use self::selection::Selected;
 use super::source::Layout;

@@ -281,7 +281,7 @@ pub fn rollback_needs_alter<'a>(topic: &str, config: impl Fn(&str) -> Option<&'a
         && [KEY_VALIDATION, VALUE_VALIDATION].into_iter().any(is_guarded)
 }
 
-/// Returns the ACL that `--fence-source` adds for `topic`, which denies Write to all users.
+/// Returns the ACL that a promotion adds for `topic`, which denies Write to all users.
 pub fn fence_of(topic: &str) -> AclBinding {
     AclBinding {
         resource_type: ResourceType::Topic,
@@ -294,24 +294,26 @@ pub fn fence_of(topic: &str) -> AclBinding {
     }
 }
 
-/// Whether an ACL stops all users from writing to a topic, as `--fence-source` does.
+/// Whether an ACL stops all users from writing to a topic, as the fence of a promotion does.
 pub fn is_fence(acl: &AclBinding) -> bool {
     (acl.resource_type, acl.operation, acl.permission)
         == (ResourceType::Topic, AclOperation::Write, AclPermission::Deny)
         && (&*acl.principal, &*acl.host) == ("User:*", AclBinding::WILDCARD)
 }
 
+const WITHOUT_FENCE: &str = "; without a fence, later records stay at the source, so stop its \
+    producers and pass --producers-stopped (HTTP: producers_stopped)";
+
 fn fence_result(code: i16, verb: &str) -> Result<()> {
     check(code, || format!("{verb} the ACL that stops writes")).map_err(|refusal| {
         let remedy = match refusal.code {
-            ErrorCode::SecurityDisabled => {
-                "; it has no authorizer, so stop the producers and omit --fence-source"
-            }
+            ErrorCode::SecurityDisabled => "; it has no authorizer",
             ErrorCode::ClusterAuthorizationFailed => {
                 "; grant the link's user Alter on the source cluster"
             }
             _ => "",
         };
-        Refusal::new(refusal.code, refusal.message + remedy)
+        let without = if verb == "remove" { "" } else { WITHOUT_FENCE };
+        Refusal::new(refusal.code, refusal.message + remedy + without)
     })
 }

@@ -14,7 +14,7 @@ mod comparison_test;
 mod position;
 mod reports;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) use position::EPOCH_GAP;
@@ -38,7 +38,7 @@ pub(super) fn on_report(
     request: &ReportLogsRequest,
 ) -> Result<Decision, Refusal> {
     registered_broker(image, request.node_id, request.broker_epoch)?;
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut unclean) = (BTreeSet::new(), BTreeMap::new());
     let changes = request.logs.iter().filter_map(|log| {
         let id = log.partition;
         let (topic, old) = image.topic_and_partition(id)?;
@@ -49,7 +49,9 @@ pub(super) fn on_report(
             reopened(old)
         } else {
             let min_isr = image.min_isr(&topic.name).of(old.settled_count());
-            elected(old, &choose(image, reports, id)?, min_isr)
+            let choice = choose(image, reports, id)?;
+            unclean.extend((!choice.is_clean).then_some((id, choice.log.end_offset)));
+            elected(old, &choice, min_isr)
         };
         state.partition_epoch = old.partition_epoch.next();
         Some(MetadataRecord::PartitionChange(PartitionChangeRecord {
@@ -58,7 +60,8 @@ pub(super) fn on_report(
             state: Arc::new(state),
         }))
     });
-    Ok(Decision::done(changes.collect()))
+    let decision = Decision::done(changes.collect());
+    Ok(super::losses::with_elections(image, decision, Some(&unclean)))
 }
 
 fn elected(old: &PartitionImage, choice: &Choice<'_>, min_isr: usize) -> PartitionImage {

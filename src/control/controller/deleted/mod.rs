@@ -80,7 +80,7 @@ pub(super) fn removal_with(
 ) -> Vec<MetadataRecord> {
     let mut records = super::link::removed_rows(image, topic);
     records.extend(of_tier);
-    records.extend(WantedFactor::replace(image, topic.topic_id, None));
+    records.extend(WantedFactor::remove(image, topic.topic_id));
     records.extend(TopicUse::removal(image, topic.topic_id));
     records.extend(SyncQuorum::removal(image, topic));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });

@@ -64,6 +64,9 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<DryRun>(),
     request::<ChangeSyncQuorums>(),
     request::<ReadBarrier>(),
+    request::<super::losses::ReportLosses>(),
+    request::<super::losses::ConfirmLosses>(),
+    request::<super::former_offsets::NoteFormerOffsets>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
     #[cfg(any(test, feature = "testing"))]

@@ -334,6 +334,17 @@ fn a_transaction_coordinator_leaves_both_ends_of_a_broken_link() {
 }
 
 #[test]
+fn a_transaction_coordinator_does_not_leave_its_isr_to_a_dead_broker() {
+    let mut world = World { cuts: vec![(1, 3)], ..World::new() };
+    let name = "__transaction_state";
+    apply(&mut world.image, topic_records(name, 2, vec![partition(&[1, 2, 3])]));
+    world.contacts[2] = Contact { since_call: ms(45_000), since_answer: ms(45_000) };
+    world.run(2000);
+    let state = &world.image.topic(name).unwrap().partitions[0];
+    assert_eq!((state.leader, state.isr.clone()), (NodeId(1), nodes(&[1, 2, 3])));
+}
+
+#[test]
 fn the_setting_ends_demotions_and_keeps_the_findings() {
     let mut world = World::new();
     world.sync_ms[2] = 400;

@@ -42,11 +42,14 @@ impl Obstacles {
     }
 
     /// Returns true if replication between this broker and another has been failing persistently, and neither of the
-    /// two is demoted (made the last choice as leader).
+    /// two is demoted (made the last choice as leader). A broker that sends no reports may be dead, which is no fault
+    /// of the link.
     fn lacks_link(&self, node: NodeId) -> bool {
         let lasting = self.streams.iter().filter(|(_, is_lasting)| **is_lasting);
         lasting.map(|(ends, _)| <[NodeId; 2]>::from(*ends)).any(|ends| {
-            ends.contains(&node) && !ends.iter().any(|it| self.demoted.contains_key(it))
+            ends.contains(&node)
+                && ends.iter().all(|it| self.informed.contains(it))
+                && !ends.iter().any(|it| self.demoted.contains_key(it))
         })
     }
 
@@ -142,7 +145,11 @@ impl Obstacles {
             old
         };
         let holds_up = |node: NodeId| {
-            node == old || self.demoted.get(&node).is_some_and(|it| it.delays_writes())
+            // A working leader does not leave the ISR to brokers that may be dead.
+            let others = state.isr.iter().filter(|it| **it != old && self.informed.contains(it));
+            let is_spare = self.demoted.contains_key(&old) || others.count() >= min_isr;
+            (node == old && is_spare)
+                || self.demoted.get(&node).is_some_and(|it| it.delays_writes())
         };
         let leaving = state
             .isr

@@ -17,6 +17,8 @@ mod request;
 mod topic_spread;
 mod warnings;
 
+use std::collections::BTreeSet;
+
 pub use self::removal::CheckRemoval;
 pub use self::request::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
@@ -99,13 +101,19 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
     {
         draft.note(OperationRecord::FactorChosen { topic_id })?;
     }
-    if let OperationGoal::ReplicationFactor { topic_id, factor } = new.goal {
-        draft.extend(Vec::from_iter(WantedFactor::replace(
-            &draft.image,
-            topic_id,
-            Some(factor),
-        )))?;
-    }
+    // An operator who sets the factor or drops a replica does not want the factor to be raised.
+    let chosen = match new.goal {
+        OperationGoal::ReplicationFactor { topic_id, .. } => BTreeSet::from([topic_id]),
+        OperationGoal::Decommission { .. } => BTreeSet::new(),
+        _ => plan
+            .moves
+            .iter()
+            .filter(|it| it.to.len() < it.from.len())
+            .map(|it| it.partition.topic_id)
+            .collect(),
+    };
+    let removals = chosen.into_iter().filter_map(|it| WantedFactor::remove(&draft.image, it));
+    draft.extend(Vec::from_iter(removals))?;
     let has_work = !plan.moves.is_empty() || matches!(new.goal, OperationGoal::Decommission { .. });
     if new.validate_only || !has_work {
         return Ok(plan);

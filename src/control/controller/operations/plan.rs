@@ -10,6 +10,7 @@ use crate::controller::Refusal;
 use crate::controller::reassignment::{take_over, without};
 use crate::controller::request::refuse;
 use crate::metadata::operations::{OperationGoal, PlannedMove};
+use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{InternalTopic, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::types::text::{count, nodes};
@@ -170,6 +171,18 @@ fn evacuate(
             old.iter().partition(|it| layout.brokers[**it].is_gone);
         for from in &gone {
             let Some(to) = layout.best_target(&kept, layout.partitions[index].size) else {
+                // Its factor follows the number of brokers.
+                if !kept.is_empty()
+                    && image
+                        .rows::<WantedFactor>()
+                        .get(&layout.partitions[index].id.topic_id)
+                        .is_some()
+                {
+                    let mut rest = layout.partitions[index].replicas.clone();
+                    rest.retain(|it| it != from);
+                    layout.assign(index, rest);
+                    continue;
+                }
                 // Other topics may be hidden from the caller.
                 let topic = image.topic_by_id(layout.partitions[index].id.topic_id);
                 if let Some(topic) = topic.filter(|it| it.is_deleted()) {

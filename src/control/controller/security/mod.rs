@@ -31,6 +31,20 @@ const TABLE_SIZE_MAX: usize = 32 << 20;
 
 type Outcome = (Vec<SecurityRecord>, SecurityReply);
 
+/// Decides the security request of a client. A deleted user leaves its roles. That does not apply to a link's request,
+/// because its roles follow the source.
+pub(super) fn decide_for_client(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    principal: &str,
+    request: &SecurityRequest,
+) -> Result<Decision, Refusal> {
+    let mut decision = decide(image, now_ms, principal, request)?;
+    let left = users::leave_roles(image, &decision.records);
+    decision.records.extend(left);
+    Ok(decision)
+}
+
 /// Decides a security request. `principal` is the caller, as authenticated by the node that received the request.
 pub(super) fn decide(
     image: &MetadataImage,

@@ -1,6 +1,9 @@
 //! Altering SCRAM credentials, and applying the initial users of a node's settings.
 
+use std::collections::BTreeMap;
+
 use super::{Outcome, Refusal, UserChange, UserSeed, check_length, each, refuse, repeated};
+use crate::metadata::roles::{RoleMember, restricting_roles};
 use crate::metadata::security::{
     CredentialOrigin, ScramCredential, ScramMechanism, SecurityRecord,
 };
@@ -34,8 +37,61 @@ pub(super) fn alter(image: &MetadataImage, changes: &[UserChange]) -> Outcome {
             }
             records.push(SecurityRecord::Scram { user: name.clone(), mechanism, credential });
         }
+        if deletes_user(image, name, &records) {
+            let (owner, tokens) = (format!("User:{name}"), image.delegation_tokens());
+            let owned =
+                tokens.iter().filter(|(_, token)| token.owner == owner || token.requester == owner);
+            records.extend(owned.map(|(token_id, _)| SecurityRecord::RemoveToken { token_id }));
+        }
         Ok(records)
     })
+}
+
+/// Whether `records` remove the last credential of the user `name`.
+fn deletes_user<'a>(
+    image: &MetadataImage,
+    name: &str,
+    records: impl IntoIterator<Item = &'a SecurityRecord>,
+) -> bool {
+    let mut removed = 0;
+    for record in records {
+        match record {
+            SecurityRecord::Scram { user, credential: Some(_), .. } if user == name => {
+                return false;
+            }
+            SecurityRecord::Scram { user, .. } if user == name => removed += 1,
+            _ => {}
+        }
+    }
+    let present =
+        ScramMechanism::VARIANTS.iter().filter(|it| image.scram_credential(name, **it).is_some());
+    removed > 0 && removed == present.count()
+}
+
+/// The records that take the users whom `records` delete out of their roles, so that a later user of the same name
+/// does not inherit them.
+pub(super) fn leave_roles(
+    image: &MetadataImage,
+    records: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    let mut by_user = BTreeMap::<_, Vec<_>>::new();
+    for record in records {
+        if let MetadataRecord::Security(record @ SecurityRecord::Scram { user, .. }) = record {
+            by_user.entry(user.as_str()).or_default().push(record);
+        }
+    }
+    by_user.retain(|name, own| deletes_user(image, name, own.iter().copied()));
+    if by_user.is_empty() {
+        return Vec::new();
+    }
+    let is_deleted =
+        |member: &str| member.strip_prefix("User:").is_some_and(|it| by_user.contains_key(it));
+    // The name may still log in by a certificate or a token, and must not gain rights by the deletion.
+    let (members, restricting) =
+        (image.rows::<RoleMember>(), restricting_roles(image.acls().keys()));
+    let left =
+        members.keys().filter(|(role, member)| is_deleted(member) && !restricting.contains(role));
+    left.map(|key| MetadataRecord::remove_row::<RoleMember>(&key)).collect()
 }
 
 /// Applies the initial SCRAM users from a node's settings. Each user has a `generation` number, which is raised to

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::controller::Refusal;
 use crate::controller::protection::{resource_changed_in, with_records};
+use crate::metadata::config::{Durability, MIN_ISR};
 use crate::metadata::protection::Scope;
 use crate::metadata::topic_limits::{FOREVER, LimitKind, Limits, retention_text};
 use crate::metadata::{MetadataImage, MetadataRecord};
@@ -75,6 +76,9 @@ impl<'a> Guard<'a> {
         let added = new.partitions.saturating_sub(old.map_or(0, |it| it.partitions));
         let is_thinner = old.is_none_or(|it| new.factor < it.factor);
         let is_longer = old.is_none_or(|it| new.retention_ms > it.retention_ms);
+        let mut weakened = weaknesses(&after, name)
+            .into_iter()
+            .filter(|it| !weaknesses(self.before, name).contains(it));
         let mut used = |scope: &Scope| {
             let sum = || self.before.limited_topics(scope).map(|it| it.partitions.len()).sum();
             *self.used.entry(scope.clone()).or_insert_with(sum)
@@ -82,6 +86,7 @@ impl<'a> Guard<'a> {
         refuse_for([
             (added > 0).then(|| too_many(&all, name, &mut used, added)).flatten(),
             is_thinner.then(|| too_few(&all, name, new.factor)).flatten(),
+            weakened.find_map(|it| too_weak(&all, name, it)),
             is_longer
                 .then(|| too_long(&all, name, (new.retention_ms, new.retention_key)))
                 .flatten(),
@@ -139,6 +144,31 @@ fn too_few(all: &[(Scope, Limits)], name: &str, factor: usize) -> Option<Breach>
     Some(Breach { problem, easing })
 }
 
+/// The topic configs with which acknowledged records can rest on one replica, or on none.
+const SAFETY_KEYS: [&str; 3] = [MIN_ISR, "unclean.leader.election.enable", "log.durability"];
+
+/// The settings of the name `topic` that undo what replicas are for, each with the lowest limit on the replication
+/// factor that rules it out. Two replicas need `min.insync.replicas=1` to take writes while one is down.
+fn weaknesses(image: &MetadataImage, topic: &str) -> Vec<(usize, &'static str)> {
+    let durability = image.configured_settings(topic, NodeId::NONE).durability;
+    let all = [
+        (image.min_isr(topic).of(3) < 2, (3, "min.insync.replicas=1")),
+        (image.allows_unclean_election(topic), (2, "unclean.leader.election.enable=true")),
+        (durability == Some(Durability::PageCache), (2, "log.durability=page-cache")),
+    ];
+    all.into_iter().filter(|it| it.0).map(|it| it.1).collect()
+}
+
+fn too_weak(all: &[(Scope, Limits)], name: &str, (from, setting): (usize, &str)) -> Option<Breach> {
+    let least = all.iter().filter_map(|(scope, limits)| Some((limits.factor()?, scope))).max();
+    let (min, scope) = least.filter(|(min, _)| *min >= from)?;
+    let problem = format!(
+        "with {setting}, topic {name} could lose acknowledged records in spite of the {min} replicas that the {scope} \
+         requires; leave that out"
+    );
+    Some(Breach { problem, easing: easing(scope, LimitKind::MinReplicationFactor, None) })
+}
+
 fn too_long(all: &[(Scope, Limits)], name: &str, retention: (i64, &str)) -> Option<Breach> {
     let (retention_ms, key) = retention;
     let most = all.iter().filter_map(|(scope, it)| Some((it.max_retention_ms?, scope))).min();
@@ -163,13 +193,19 @@ fn refuse_for(breaches: impl IntoIterator<Item = Option<Breach>>) -> Result<(), 
     }
 }
 
-/// Refuses the config changes `records` of one resource if they raise the retention of a topic beyond its limit.
+/// Refuses the config changes `records` of one resource if they take a topic beyond a limit.
 pub(in crate::controller) fn check_configs(
     image: &MetadataImage,
     records: &[MetadataRecord],
 ) -> Result<(), Refusal> {
     let rows = image.rows::<Limits>();
-    match resource_changed_in(records).filter(|_| !rows.is_empty()) {
+    let weakened = records.iter().find_map(|record| match record {
+        MetadataRecord::Config { resource: it @ ConfigResource::Topic(_), key, .. } => {
+            SAFETY_KEYS.contains(&key.as_str()).then_some(it)
+        }
+        _ => None,
+    });
+    match resource_changed_in(records).or(weakened).filter(|_| !rows.is_empty()) {
         None => return Ok(()),
         Some(ConfigResource::Topic(name)) => return Guard::of(image).check(image, name, records),
         Some(_) => {}

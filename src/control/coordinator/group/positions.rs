@@ -28,9 +28,18 @@ pub enum Unstarted {
     AtFirstRecord,
 }
 
+/// The position of a group that will start at the latest offset, whatever that is at its first fetch. Its lag is 0.
+pub const AT_END: Offset = Offset::MAX;
+
 /// The lag of a group at `position` in a partition that ends at `end`. A position beyond the end has none.
 pub fn lag_behind(end: Offset, position: Offset) -> i64 {
     end.saturating_sub(position).max(0)
+}
+
+/// As [`lag_behind`], but `None` for a position beyond the end: such a group is not caught up, and will skip records.
+/// `end` must have been read after `position`.
+pub fn known_lag(end: Offset, position: Offset) -> Option<i64> {
+    (position <= end || position == AT_END).then(|| lag_behind(end, position))
 }
 
 /// The sum of `lags`. `None` if there is none, or if one is unknown, because a partial sum would look like progress.
@@ -42,7 +51,7 @@ impl Positions {
     /// The group's total lag in the topic. `end_of` gives the high watermark for an entry of `offsets`. `None` while
     /// the group's offset or the high watermark of a partition is unknown.
     pub fn lag(&self, end_of: impl Fn((i32, Offset)) -> Option<Offset>) -> Option<i64> {
-        let lags = self.offsets.iter().map(|&it| Some(lag_behind(end_of(it)?, it.1)));
+        let lags = self.offsets.iter().map(|&it| known_lag(end_of(it)?, it.1));
         total_lag(lags).filter(|_| self.unstarted.is_empty())
     }
 }

@@ -21,6 +21,7 @@ use super::link::{
     Truncation,
 };
 use super::logins::ConsoleLogin;
+use super::losses::{LossCount, Losses};
 use super::protection::Protection;
 use super::roles::{Role, RoleMember};
 use super::security::CredentialOrigin;
@@ -71,6 +72,9 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<CredentialOrigin>(),
     table::<Limits>(),
     table::<SyncQuorum>(),
+    table::<Losses>(),
+    table::<LossCount>(),
+    table::<super::former_offsets::FormerOffsets>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

@@ -234,9 +234,12 @@ pub(super) struct Promotion {
     /// The mirror topics, as names or as prefixes followed by `*`. Default: all mirror topics of the link.
     #[serde(default)]
     topics: Vec<String>,
-    /// If true, first adds an ACL in the source cluster that denies all users write access to the topics.
+    /// If true, the ACL that denies writes in the source cluster stays also if the promotion is refused.
     #[serde(default)]
     fence_source: bool,
+    /// If true, no ACL denies writes in the source cluster, because no producer writes there any more.
+    #[serde(default)]
+    producers_stopped: bool,
     /// If true, promotes mirrors even if they have deleted records that the source cluster still has.
     #[serde(default)]
     accept_loss: bool,
@@ -250,9 +253,13 @@ pub(super) async fn promote(
     call: Call,
     (OptionalBody(body), Query(query)): (OptionalBody<Promotion>, Query<DryRun>),
 ) -> Reply<CutOverReport> {
-    let Promotion { topics, fence_source, accept_loss } = body;
-    let request =
-        TaskRequest { fence_source, accept_loss, ..TaskRequest::of(Step::Promote, topics) };
+    let Promotion { topics, fence_source, producers_stopped, accept_loss } = body;
+    let request = TaskRequest {
+        fence_source,
+        producers_stopped,
+        accept_loss,
+        ..TaskRequest::of(Step::Promote, topics)
+    };
     tasks::await_result(call, request, query.dry_run, |it| it.promotion).await
 }
 

@@ -16,7 +16,7 @@ use crate::admin::call::Call;
 use crate::admin::input::{Body, Change, DryRun, Query};
 use crate::admin::output::{Created, Json, Reply};
 use crate::admin::problem::Problem;
-use crate::cluster::links::cut_over::{CutOverReport, CutOverRequest};
+use crate::cluster::links::cut_over::{CutOverReport, CutOverRequest, Fence};
 use crate::cluster::links::rollback::Rollback;
 use crate::cluster::links::verify::Verification;
 use crate::protocol::ErrorCode;
@@ -48,10 +48,14 @@ pub(in crate::admin) struct TaskRequest {
     /// The mirror topics, as names or as prefixes followed by `*`. Default: all mirror topics of the link.
     #[serde(default)]
     pub(super) topics: Vec<String>,
-    /// If true, first adds an ACL in the source cluster that denies all users write access to the topics. Valid only
+    /// If true, the ACL that denies writes in the source cluster stays also if the promotion is refused. Valid only
     /// for the `promote` step.
     #[serde(default)]
     pub(super) fence_source: bool,
+    /// If true, no ACL denies writes in the source cluster, because no producer writes there any more. Valid only for
+    /// the `promote` step.
+    #[serde(default)]
+    pub(super) producers_stopped: bool,
     /// If true, promotes mirrors even if they have deleted records that the source cluster still has. Valid only for
     /// the `promote` step.
     #[serde(default)]
@@ -62,7 +66,14 @@ pub(in crate::admin) struct TaskRequest {
 
 impl TaskRequest {
     pub(super) fn of(step: Step, topics: Vec<String>) -> Self {
-        Self { step, topics, fence_source: false, accept_loss: false, timeout_seconds: None }
+        Self {
+            step,
+            topics,
+            fence_source: false,
+            producers_stopped: false,
+            accept_loss: false,
+            timeout_seconds: None,
+        }
     }
 }
 
@@ -110,11 +121,15 @@ async fn begin(
     let (step, principal) = (request.step, call.context.principal().as_str().to_owned());
     let operation = if step == Step::Verify { AclOperation::Describe } else { AclOperation::Alter };
     call.cluster.check_link(&call.context, operation, &call.name).await?;
-    if step != Step::Promote && (request.fence_source || request.accept_loss)
+    if request.fence_source && request.producers_stopped {
+        return Err(Problem::bad_request("give either fence_source or producers_stopped"));
+    }
+    if step != Step::Promote
+        && (request.fence_source || request.producers_stopped || request.accept_loss)
         || step == Step::Verify && request.timeout_seconds.is_some()
     {
         return Err(Problem::bad_request(
-            "only promote takes fence_source and accept_loss, and verify takes no timeout_seconds",
+            "only promote takes fence_source, producers_stopped and accept_loss, and verify takes no timeout_seconds",
         ));
     }
     let (sender, task) = watch::channel(LinkTask {
@@ -156,7 +171,7 @@ async fn run(
 ) -> Result<(), Problem> {
     let wait = asked.timeout_seconds.map_or(WAIT, |it| Duration::from_secs(it.into()));
     let request = CutOverRequest {
-        fences_source: asked.fence_source,
+        fence: Fence::of(asked.fence_source, asked.producers_stopped),
         accepts_loss: asked.accept_loss,
         wait,
         ..cut_over(call, asked.topics, dry_run)

@@ -58,9 +58,8 @@ pub(in crate::admin) struct Browse {
     /// If true, decodes keys and values that have a schema. `grep` and `field` then apply to the decoded JSON.
     #[serde(default)]
     decode: bool,
-    /// If true, skips the records of aborted transactions, and stops before open transactions.
-    #[serde(default)]
-    read_committed: bool,
+    /// If true, skips the records of aborted transactions, and stops before open transactions. Default: true.
+    read_committed: Option<bool>,
     /// How many milliseconds to wait for new records if there is nothing to read.
     #[serde(default)]
     #[schemars(range(max = WAIT_MAX_MS))]
@@ -189,7 +188,7 @@ pub(in crate::admin) async fn browse(call: Call, Query(query): Query<Browse>) ->
         limit: query.limit.unwrap_or(100),
         criteria,
         decode: query.decode,
-        committed_only: query.read_committed,
+        committed_only: query.read_committed.unwrap_or(true),
         wait: Duration::from_millis(query.wait_ms),
     };
     let (page, cursor) = call.cluster.browse(&call.context, request).await?;

@@ -123,6 +123,14 @@ impl Reader<'_> {
         open
     }
 
+    /// Returns true if every client must authenticate. On a dedicated controller, the clients are those of its
+    /// controller listeners.
+    pub(in crate::config) fn requires_logins(&self, topology: &Topology) -> bool {
+        let Topology { clients, peers, .. } = topology;
+        let served = if clients.is_empty() { peers } else { clients };
+        served.iter().all(|it| self.authenticates(it) && !topology.accepts_plaintext(&it.name))
+    }
+
     fn authenticates(&self, listener: &NamedListener) -> bool {
         match listener.protocol {
             SecurityProtocol::Plaintext => false,

@@ -70,7 +70,7 @@ keys! {
     ADVERTISED_ADMIN_LISTENER "advertised.admin.listener" = "",
         "Published address of the admin HTTP port; default: admin.listener.";
     ADMIN_ANONYMOUS "admin.anonymous" = "",
-        "Whether the admin port serves more than the probes without a login: true, loopback or false. Default: false with an authorizer, loopback with SASL, else true.";
+        "Whether the admin port serves more than the probes without a login: true, loopback or false. Default: false with an authorizer or if all clients must log in, loopback if only some use SASL, else true.";
     ADMIN_HOST_NAMES "admin.host.names" = "",
         "Further host names under which the admin port answers, such as DNS aliases and service names. Comma-separated.";
     ADMIN_OPEN_METRICS "admin.metrics.anonymous" = "false", "Serve /metrics to every caller, also where the admin port requires a login.";

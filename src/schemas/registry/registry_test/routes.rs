@@ -70,12 +70,12 @@ fn a_schema_that_is_read_by_id_names_a_version_that_the_caller_may_see() {
         ("1?subject=b", json!("b")),
         ("1?subject=nick", json!("b")),
         ("1?subject=secret", json!("a")),
-        ("2?subject=secret", Value::Null),
     ] {
         let found = log.send(&format!("GET /schemas/ids/{target}"), "");
         assert_eq!([&found["subject"], &found["ts"]], [&subject, &json!(1234)], "{target}");
         assert_eq!(found["version"], json!(subject.as_str().map(|_| 1)));
     }
+    assert_eq!(log.send("GET /schemas/ids/2?subject=secret", "")["error_code"], 40301);
     log.send("DELETE /subjects/a", "");
     assert_eq!(log.send("GET /schemas/ids/1", "")["subject"], "b");
 }

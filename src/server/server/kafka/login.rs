@@ -41,10 +41,8 @@ pub(super) async fn log_in(
         let ms = deadline.as_millis();
         Err(abort(session, format!("no login within sasl.server.login.timeout.ms={ms}")))
     });
-    // A client that leaves before it has begun to log in has not failed.
-    if let (Err(ended), Some(service)) = (&result, &front.service)
-        && (matches!(ended, Ended::Refused(_)) || !session.is_idle())
-    {
+    // A client that leaves has not failed: librdkafka closes its bootstrap connections during their logins.
+    if let (Err(Ended::Refused(_)), Some(service)) = (&result, &front.service) {
         service.count_failed_login(anonymous, &client_id.unwrap_or_default());
     }
     result

@@ -129,6 +129,7 @@ pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
         found.add(Observation::new(&kinds::DELETED_TOPICS_PURGED, cause));
     }
     observe_low_factors(image, &mut found);
+    observe_losses(image, &mut found);
     limits::observe_cluster(image, &mut found);
     limits::observe_topics(image, &mut found);
     observe_dormant_acls(image, &mut found);
@@ -142,6 +143,19 @@ pub fn unresponsive_voter(voter: NodeId) -> Observation {
     Observation::new(&kinds::VOTER_UNRESPONSIVE, cause).on(voter)
 }
 
+/// Reports the losses that no operator has confirmed, in one observation for each topic.
+fn observe_losses(image: &MetadataImage, found: &mut Observations) {
+    let mut by_topic = std::collections::BTreeMap::<_, Vec<_>>::new();
+    for loss in image.unconfirmed_losses() {
+        by_topic.entry(loss.topic().map(str::to_owned)).or_default().push(loss);
+    }
+    for (topic, losses) in by_topic {
+        let observation =
+            Observation::new(&kinds::DATA_LOST, crate::metadata::losses::listed(&losses, 5));
+        found.add(observation.about(topic.map_or(Scope::Cluster, Scope::Topic)));
+    }
+}
+
 /// Reports the roles and groups that ACLs name and that no caller can have.
 fn observe_dormant_acls(image: &MetadataImage, found: &mut Observations) {
     let mut brokers = image.brokers.values();
@@ -152,15 +166,14 @@ fn observe_dormant_acls(image: &MetadataImage, found: &mut Observations) {
     }
 }
 
-/// Reports topics that were created with a reduced replication factor during a broker's decommission, once there are
-/// enough brokers to raise it.
+/// Reports the topics that were created with a reduced replication factor, while there are enough brokers to raise it.
 fn observe_low_factors(image: &MetadataImage, found: &mut Observations) {
     let brokers = image.placeable_brokers().count();
     for (topic_id, WantedFactor(wanted)) in image.rows::<WantedFactor>().iter() {
         let Some(topic) = image.live_topic(topic_id) else { continue };
         let wanted = brokers.min(wanted.into());
         let cause = format!(
-            "its topic was created during a decommission, and should have a replication factor of {wanted}"
+            "its topic was created with too few brokers, and has yet to get a replication factor of {wanted}"
         );
         for (number, state) in (0..).zip(&topic.partitions) {
             if state.replicas.len() - state.removing.len() < wanted {

@@ -114,7 +114,7 @@ impl Monitor {
         }
         sealed.open::<ObserveNode>().ok()?;
         Some(Box::pin(async move {
-            let mut found = this.observe().await;
+            let mut found = this.observe_on_request().await;
             bridge_8::adapt_answer(kind, &mut found);
             Reply::new(&Ok::<Answer, Refusal>((this.node_id, found)))
         }))
@@ -181,7 +181,7 @@ impl Monitor {
         found
     }
 
-    /// Returns the faults of running nodes that make it unsafe to stop `node`, and all node faults that the
+    /// Returns the faults of running nodes that can make it unsafe to stop `node`, and all node faults that the
     /// controller has diagnosed. Fails with the reason if the controller's diagnosis is unavailable.
     pub(in crate::service) async fn stop_blockers(
         self: &Arc<Self>,
@@ -194,7 +194,9 @@ impl Monitor {
             found.retain(|it| !it.kind.is(&kinds::DISK_FULL));
         }
         let all = findings.iter().cloned().map(of_finding).chain(found);
-        let mut blockers = Vec::from_iter(all.filter(|it| it.kind.blocks_stop));
+        let is_relevant =
+            |it: &Observation| it.kind.blocks_stop || it.kind.is(&kinds::VOTERS_SPLIT);
+        let mut blockers = Vec::from_iter(all.filter(is_relevant));
         // The caller may not be allowed to describe the topic.
         for it in blockers.iter_mut().filter(|it| it.topic().is_some()) {
             it.cause = format!("`kontiki cluster status` reports {}", it.kind.code);
@@ -222,7 +224,7 @@ impl Monitor {
                 asked.push(self.ask(voter.node_id, &voter.peer));
             }
         }
-        let (mut found, others) = join(self.observe(), join_all(asked)).await;
+        let (mut found, others) = join(self.observe_on_request(), join_all(asked)).await;
         found.extend(others.into_iter().flatten());
         found
     }
@@ -252,6 +254,16 @@ impl Monitor {
         let asked = self.peers.call(address, Kind::Message, &call, Bytes::new(), ANSWER_TIMEOUT);
         let (answer, _): (Result<R, Refusal>, _) = asked.await.map_err(|it| it.to_string())?;
         answer.map_err(|it| it.message)
+    }
+
+    /// As [`Self::observe`], with the checks that an idle cluster does not repeat by itself.
+    async fn observe_on_request(self: &Arc<Self>) -> Vec<Observation> {
+        let (mut found, splits) = join(self.observe(), self.probe_voters()).await;
+        found.extend(splits);
+        found.extend(
+            self.quorum.election_obstacle().map(|it| Observation::new(&kinds::NO_CONTROLLER, it)),
+        );
+        found
     }
 
     async fn observe(self: &Arc<Self>) -> Vec<Observation> {

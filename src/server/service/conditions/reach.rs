@@ -20,6 +20,38 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 static PADDING: [u8; 16 << 10] = [0; 16 << 10];
 
 impl Monitor {
+    /// On a dedicated controller that is not the active one, probes the other such voters. Nothing else is sent
+    /// between them until they must elect a controller.
+    pub(super) async fn probe_voters(&self) -> Vec<Observation> {
+        let (own, status) = (self.node_id, self.quorum.status());
+        let Some(leader) = status.leader_id.filter(|it| *it != own && self.broker_peers.is_none())
+        else {
+            return Vec::new();
+        };
+        let is_voter = status.voters.iter().any(|it| it.node_id == own);
+        let mut probes = Vec::new();
+        for voter in
+            status.voters.iter().filter(|it| is_voter && ![own, leader].contains(&it.node_id))
+        {
+            probes.push(Box::pin(async move {
+                let cause = match self.peers.probe(&voter.peer, PROBE_TIMEOUT / 2).await {
+                    ProbeOutcome::Alive(_) => return None,
+                    ProbeOutcome::Refused => "connection refused".to_owned(),
+                    ProbeOutcome::Unknown(cause) => cause,
+                };
+                let cause = format!(
+                    "voter {own} cannot connect to voter {} at {}: {cause}",
+                    voter.node_id, voter.peer
+                );
+                Some(Observation {
+                    nodes: vec![own, voter.node_id],
+                    ..Observation::new(&kinds::VOTERS_SPLIT, cause)
+                })
+            }));
+        }
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
     /// Probes the connection to each other live broker. This broker is skipped, because it may have no route to
     /// its own advertised address.
     pub(super) async fn probe_peers(&self) -> Vec<Observation> {

@@ -3,8 +3,8 @@
 //! The checks in this module need only the change, or values that the caller passes in. `cluster::review` adds those
 //! that ask the brokers. The command line, HTTP, the console and `apply` show the findings, and have no checks of their own.
 //!
-//! Invariant: a review refuses nothing by itself. A front end names the concerns for which it refuses a change
-//! ([`Review::first`]), and Kafka's protocol names none.
+//! Invariant: a loss is made only if the caller has confirmed it ([`Intent`]). A front end names the other concerns for
+//! which it refuses a change ([`Review::first`]). Kafka's protocol refuses for none.
 
 pub mod configs;
 pub mod facts;
@@ -26,11 +26,11 @@ pub enum Concern {
     Malformed,
     /// An ACL or a quota can match no client or resource.
     Unmatched,
-    /// A config change deletes existing records.
+    /// Existing records are deleted, and that cannot be undone or clients use them.
     Loss,
     /// Clients that work now will fail.
     Disruption,
-    /// The state of all groups or all transactions is lost.
+    /// The state of all groups, all share groups or all transactions is lost.
     InternalTopic,
     /// Another feature relies on what is removed.
     Dependency,
@@ -38,6 +38,39 @@ pub enum Concern {
     Lockout,
     /// A resource becomes open to every client.
     Exposure,
+}
+
+/// Under which condition a caller wants a reviewed change to be made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Intent {
+    DryRun,
+    /// The change is made unless its review finds a loss.
+    Unconfirmed,
+    Confirmed,
+}
+
+impl Intent {
+    pub fn of(dry_run: bool, is_confirmed: bool) -> Self {
+        match (dry_run, is_confirmed) {
+            (true, _) => Self::DryRun,
+            (false, false) => Self::Unconfirmed,
+            (false, true) => Self::Confirmed,
+        }
+    }
+
+    pub fn is_dry_run(self) -> bool {
+        self == Self::DryRun
+    }
+
+    /// The loss in `review` for which the change is refused.
+    pub fn obstacle(self, review: &Review) -> Option<&str> {
+        review.first(&[Concern::Loss, Concern::InternalTopic]).filter(|_| self == Self::Unconfirmed)
+    }
+
+    /// Whether the change is only validated. A refused one is too, so that the controller's refusals come first.
+    pub fn only_checks(self, review: &Review) -> bool {
+        self.is_dry_run() || self.obstacle(review).is_some()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +94,11 @@ impl Review {
     /// The text of the first finding with one of `concerns`.
     pub fn first(&self, concerns: &[Concern]) -> Option<&str> {
         self.findings.iter().find(|it| concerns.contains(&it.concern)).map(|it| &*it.text)
+    }
+
+    /// The first finding about an entry that would not match what it seems to. Every front end refuses such an entry.
+    pub fn mistake(&self) -> Option<&str> {
+        self.first(&[Concern::Malformed, Concern::Unmatched])
     }
 
     /// Whether a person should confirm the change.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::Concern::{Dependency, Disruption, InternalTopic, Malformed, Unmatched, Warning};
+use super::Concern::{Dependency, InternalTopic, Malformed, Unmatched, Warning};
 use super::Review;
 use crate::controller::check_topic_name;
-use crate::controller::roles::{check_member, check_role_name};
+use crate::controller::roles::check_role_name;
 use crate::link::source::is_fence;
 use crate::metadata::config::schemas::{SubjectStrategy, VALIDATION_CONFIGS};
 use crate::metadata::roles::{GROUP, ROLE, is_shared};
@@ -39,26 +39,10 @@ pub fn new_acl(acl: &AclBinding) -> Review {
         _ => (Unmatched, invisible(name.strip_prefix("User:").unwrap_or(name))),
     };
     add(concern, problem);
-    match principal.strip_prefix("User:") {
-        None => match (principal.strip_prefix(ROLE), principal.starts_with(GROUP)) {
-            (Some(role), _) => add(Malformed, check_role_name(role).err().map(|it| it.message)),
-            (None, true) => add(Malformed, check_member(principal).err().map(|it| it.message)),
-            _ => add(Malformed, Some("a principal begins with User:, Group: or Role:".to_owned())),
-        },
-        Some("") => add(Unmatched, Some("the user name is empty".to_owned())),
-        Some(user) if user.ends_with('*') && principal != ANY_PRINCIPAL => {
-            add(
-                Unmatched,
-                Some("users have no prefixes; name each one, or '*' for all".to_owned()),
-            );
-        }
-        Some(user) if is_shared(user) => {
-            add(
-                Warning,
-                Some(format!("this is a user's name; did you mean the principal {user}?")),
-            );
-        }
-        Some(user) => add(Unmatched, invisible(user)),
+    match principal.strip_prefix(ROLE) {
+        Some(role) => add(Malformed, check_role_name(role).err().map(|it| it.message)),
+        None if principal == ANY_PRINCIPAL => {}
+        None => add(Malformed, principal_mistake(principal)),
     }
     if Host::parse(host).is_none() {
         let problem = "the host must be an IP address or a CIDR range; names are not resolved";
@@ -94,10 +78,6 @@ pub fn foreign_operation(kind: ResourceType, operation: AclOperation) -> Option<
 pub fn quota_entity(entity: &QuotaEntity) -> Review {
     let mut review = Review::default();
     let [user, client_id] = [&entity.user, &entity.client_id].map(|it| it.as_ref()?.name());
-    if user.is_some_and(|it| it.starts_with("User:")) {
-        let problem = "`User:` is taken as part of the name; quotas name users without `User:`";
-        review.add(Malformed, [problem.to_owned()]);
-    }
     for (kind, field, name) in [("user", "user", user), ("client id", "client_id", client_id)] {
         let Some(name) = name else { continue };
         let default = format!(
@@ -118,6 +98,7 @@ pub fn quota_entity(entity: &QuotaEntity) -> Review {
                     "{kind}s have no prefixes or wildcards; name each one, or use {default}"
                 )),
             ),
+            _ if field == "user" => (Malformed, name_mistake(name)),
             _ => (Unmatched, invisible(name)),
         };
         review.add(
@@ -137,19 +118,14 @@ pub fn quota_entity(entity: &QuotaEntity) -> Review {
 /// Reviews the name of a new SCRAM user.
 pub fn new_user(name: &str) -> Review {
     let problem = match name {
-        _ if name.starts_with("User:") => Some("give the name without `User:`"),
-        "*" => Some("in ACLs, * stands for every user; choose another name"),
-        "ANONYMOUS" => {
-            Some("ANONYMOUS is the user of clients that do not authenticate; choose another name")
-        }
-        _ if name.is_empty() || name.trim() != name || name.contains(char::is_control) => {
-            Some("a name must not be empty, have spaces around it, or contain control characters")
-        }
-        _ => None,
+        "ANONYMOUS" => Some(
+            "ANONYMOUS is the user of clients that do not authenticate; choose another name"
+                .to_owned(),
+        ),
+        _ => name_mistake(name),
     };
     let mut review = Review::default();
-    review.add(Malformed, problem.map(str::to_owned));
-    review.add(Warning, invisible(name).filter(|_| problem.is_none()));
+    review.add(Malformed, problem);
     review.add(Warning, user_list(name));
     review
 }
@@ -166,7 +142,7 @@ pub fn deleted_topic(topic: &str) -> Review {
             InternalTopic,
             "all transactional ids; open transactions block read_committed consumers until they are aborted by hand",
         ),
-        "__share_group_state" => (Disruption, "the progress of all share groups"),
+        "__share_group_state" => (InternalTopic, "the progress of all share groups"),
         _ => return review,
     };
     review.add(concern, [format!("deleting the internal topic {topic} loses {loss}")]);
@@ -199,6 +175,37 @@ pub fn deleted_subject<'a>(
         }));
     }
     review
+}
+
+/// The mistake in the name of a user or a group, for which it would not match whom it seems to. It is the same in an
+/// ACL, a quota, a role and a new user.
+fn name_mistake(name: &str) -> Option<String> {
+    let has_type = |text: &str| text.starts_with("User:") || is_shared(text);
+    let problem = match name {
+        "" => "the name is empty",
+        _ if name.starts_with("User:") => {
+            "`User:` is taken as part of the name; give the name without `User:`"
+        }
+        _ if has_type(name) => {
+            "`Role:` or `Group:` is taken as part of the name; only an ACL can name a role, and only an ACL or a role a group"
+        }
+        _ if name.ends_with('*') => {
+            "names have no prefixes or wildcards; name each one, or in an ACL '*' for every user"
+        }
+        _ if name.split([',', ';', ' ']).any(has_type) => {
+            "this is a list, and is taken as one name; give each separately"
+        }
+        _ => return invisible(name),
+    };
+    Some(problem.to_owned())
+}
+
+/// The mistake in the principal of a user or a group.
+pub fn principal_mistake(principal: &str) -> Option<String> {
+    match principal.strip_prefix("User:").or(principal.strip_prefix(GROUP)) {
+        Some(name) => name_mistake(name),
+        None => Some("a principal begins with User:, Group: or Role:".to_owned()),
+    }
 }
 
 /// The problem of a name with surrounding whitespace or invisible characters, such as those of a list saved on Windows.

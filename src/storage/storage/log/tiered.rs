@@ -161,7 +161,7 @@ impl PartitionLog {
     }
 
     /// Bytes of the batches from `offset` on.
-    pub(crate) fn size_from(&self, offset: Offset) -> Result<u64, ReadError> {
+    pub fn size_from(&self, offset: Offset) -> Result<u64, ReadError> {
         self.with_segments(|segments| {
             let mut size = 0;
             for segment in segments.iter().filter(|it| it.next_offset() > offset) {

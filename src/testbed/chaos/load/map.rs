@@ -58,7 +58,7 @@ pub(super) async fn put(mut tools: Tools) {
 /// What is in it.
 pub(super) async fn read(client: &Client, topic: &str) -> Result<Entries, Error> {
     let mut entries = Entries::new();
-    let config = ConsumerConfig::default();
+    let config = ConsumerConfig { committed_only: false, ..ConsumerConfig::default() };
     read_all(client, topic, config, |chunk| apply(&mut entries, chunk)).await?;
     Ok(entries)
 }

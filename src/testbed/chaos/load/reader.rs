@@ -75,7 +75,7 @@ impl Reader {
         recorder: Recorder,
     ) -> Self {
         Self {
-            consumer: client.consumer(ConsumerConfig::default()),
+            consumer: client.consumer(ConsumerConfig { committed_only: false, ..ConsumerConfig::default() }),
             topic,
             first_key: keys.start,
             process,

@@ -21,7 +21,7 @@ pub(super) async fn run(mut tools: Tools) {
     let topic = tools.plan.topic(Workload::Register);
     let linger = Duration::ZERO;
     let producer = tools.client.producer(ProducerConfig { linger, ..ProducerConfig::default() });
-    let mut consumer = tools.client.consumer(ConsumerConfig::default());
+    let mut consumer = tools.client.consumer(ConsumerConfig { committed_only: false, ..ConsumerConfig::default() });
     let process = tools.process;
     for number in 0.. {
         if !tools.pause(PAUSE).await {

@@ -70,7 +70,9 @@ impl Trial {
         if let Some(retention) = used {
             target.put_to_use(retention).await?;
         }
-        let restored = target.command(&["restore", backup, "--replication-factor", "1"]).await;
+        let restored = target
+            .command(&["restore", backup, "--accept-loss", "--replication-factor", "1"])
+            .await;
         if used.is_some() {
             sleep(RETENTION_CHECKS).await;
             target.judge_only_replicas().await;
@@ -108,8 +110,17 @@ impl Trial {
         let mut originals = self.model.partitions();
         let topic = originals.get(choice.checked_rem(originals.len())?)?.topic.clone();
         originals.retain(|it| it.topic == topic);
-        let arguments =
-            ["restore", backup, "--replication-factor", "1", "--topic", &topic, "--as", COPY];
+        let arguments = [
+            "restore",
+            backup,
+            "--accept-loss",
+            "--replication-factor",
+            "1",
+            "--topic",
+            &topic,
+            "--as",
+            COPY,
+        ];
         let earlier = self.findings.len();
         match self.command(&arguments).await {
             Ok(()) => {

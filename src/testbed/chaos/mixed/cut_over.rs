@@ -151,17 +151,22 @@ impl Link {
         let (kill, after) = (Step::Break(self.fault(kind, aim)), self.pick(&KILL_AFTER_MS)?);
         let (address, path) = (self.target.site.admin_address(server), format!("{PATH}/{verb}"));
         source.remark(&format!("LINK POST {path} begins at node {server}"));
+        // The source's producers are stopped, and it may have no authorizer for a fence.
+        let body = match verb {
+            "promote" => serde_json::json!({ "producers_stopped": true }),
+            _ => Value::Null,
+        };
         let interrupt = Box::pin(async {
             let _ = timeout(Duration::from_millis(after), self.await_stop(verb)).await;
             let _ = self.take(source, &kill).await;
             self.heal(source).await;
         });
         let (first, ()) =
-            tokio::join!(request(address, "POST", &path, Value::Null, COMMAND_MAX), interrupt);
+            tokio::join!(request(address, "POST", &path, body.clone(), COMMAND_MAX), interrupt);
         source.remark(&format!("LINK POST {path} -> {}", outcome(&first)));
         let deadline = time::now() + source.options.heal_timeout;
         while self.collect(source).await {
-            let miss = match self.order(source, verb, Value::Null).await {
+            let miss = match self.order(source, verb, body.clone()).await {
                 Ok(report) => return Some(report),
                 Err(miss) => miss,
             };

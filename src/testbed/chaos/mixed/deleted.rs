@@ -57,7 +57,7 @@ impl Trial {
     pub(super) async fn undelete_topic(&mut self, undelete: &Undelete) -> Done {
         let Undelete { id, name, replaces, .. } = undelete;
         let body = json!({ "name": name, "replace": replaces.is_some() });
-        or_gone(self.change("POST", &format!("{PATH}/{id}/undelete"), body).await)?;
+        or_gone(self.change("POST", &format!("{PATH}/{id}/undelete?force=true"), body).await)?;
         match self.state_of(*id).await? {
             State::Purged => self.on_purged(*id),
             State::Live(found) if found == *name => {
@@ -71,7 +71,7 @@ impl Trial {
     }
 
     pub(super) async fn purge_topic(&mut self, id: TopicId) -> Done {
-        or_gone(self.change("DELETE", &format!("{PATH}/{id}"), Value::Null).await)?;
+        or_gone(self.change("DELETE", &format!("{PATH}/{id}?force=true"), Value::Null).await)?;
         match self.state_of(id).await? {
             State::Purged => Ok(()),
             state => Err(Miss::unknown(format!("it is {state:?}"))),

@@ -246,7 +246,8 @@ impl Link {
         *misses += 1;
         if *misses > RESYNCS_MAX {
             let body = json!({ "configs": { "delete.retention.ms": DAY_MS.to_string() } });
-            let done = source.change("PATCH", &format!("/v1/topics/{topic}"), body).await;
+            let done =
+                source.change("PATCH", &format!("/v1/topics/{topic}?force=true"), body).await;
             source.remark(&format!("{topic} keeps tombstones for a day -> {}", outcome(&done)));
         }
     }

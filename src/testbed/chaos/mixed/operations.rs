@@ -45,12 +45,12 @@ impl Trial {
             Op::AlterTopic { topic, policy, retention } => {
                 let mut configs = BTreeMap::from(retention.configs());
                 configs.extend([policy.config()].map(|(name, value)| (name, Some(value))));
-                ("PATCH", format!("/v1/topics/{topic}"), json!({ "configs": configs }))
+                ("PATCH", format!("/v1/topics/{topic}?force=true"), json!({ "configs": configs }))
             }
             Op::AlterDefaultRetention(retention) => {
                 let configs =
                     json!({ "log.retention.ms": retention.ms().map(|ms| ms.to_string()) });
-                ("PATCH", "/v1/brokers".to_owned(), json!({ "configs": configs }))
+                ("PATCH", "/v1/brokers?force=true".to_owned(), json!({ "configs": configs }))
             }
             Op::AlterSyncReplicas(mode) => {
                 let body = json!({ "configs": { "log.sync.replicas": mode } });

@@ -20,7 +20,7 @@ impl Trial {
         self.register_schema().await;
         let configs = Registrar::COMPACTION.into_iter().rev().skip(has_link.into());
         let body = json!({ "configs": BTreeMap::from_iter(configs) });
-        let done = self.change("PATCH", "/v1/topics/_schemas", body).await;
+        let done = self.change("PATCH", "/v1/topics/_schemas?force=true", body).await;
         self.remark(&format!("SCHEMA compaction is eager -> {}", outcome(&done)));
         Some(Registrar::new(self.setup.seed))
     }

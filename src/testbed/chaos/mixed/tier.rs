@@ -66,7 +66,8 @@ impl Trial {
 
     async fn configure(&mut self, change: &TierChange) -> Outcome {
         let body = json!({ "configs": BTreeMap::from_iter(change.configs.clone()) });
-        let done = self.change("PATCH", &format!("/v1/topics/{}", change.topic), body).await;
+        let done =
+            self.change("PATCH", &format!("/v1/topics/{}?force=true", change.topic), body).await;
         done.map_or_else(|miss| miss.outcome, |_| Outcome::Ok)
     }
 

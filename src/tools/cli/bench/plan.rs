@@ -227,7 +227,11 @@ impl Consumers {
     }
 
     pub(super) fn config(&self) -> ConsumerConfig {
-        ConsumerConfig { partition_bytes_max: self.fetch_size, ..ConsumerConfig::default() }
+        ConsumerConfig {
+            committed_only: false,
+            partition_bytes_max: self.fetch_size,
+            ..ConsumerConfig::default()
+        }
     }
 }
 

@@ -87,7 +87,7 @@ export OUTER="$KONTIKI_BOOTSTRAP" OUTER_CONFIG="$KONTIKI_COMMAND_CONFIG"
 kontiki dev --nodes 1 -- bash -ec 'kontiki topic create payments.copy
   kontiki link create old --source "$KONTIKI_BOOTSTRAP" --bootstrap "$OUTER" --command-config "$OUTER_CONFIG"'
 await kontiki topic describe payments.copy
-kontiki broker config --set log.retention.ms=30d
+kontiki broker config --yes --set log.retention.ms=30d
 team export --prefix payments. >export.yaml
 for said in 'left out' 'default retention.ms=30d' payments.in-value; do grep "$said" export.yaml; done
 ends 0 'No changes.' team apply export.yaml --prefix payments. --prune --check

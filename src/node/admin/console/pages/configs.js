@@ -25,7 +25,9 @@ function edit(resource, { name, value, display, secret, documentation }) {
       : "";
   /** @type {(values: Values, dry_run: boolean) => Promise<{warnings?: string[]}>} */
   const send = (values, dry_run) => {
-    const query = { dry_run, warnings: resource.startsWith("v1/brokers/") };
+    // The dialog has shown the findings of the dry run. Group configs delete no records.
+    const force = resource.startsWith("v1/groups/") ? undefined : true;
+    const query = { dry_run, force, warnings: resource.startsWith("v1/brokers/") };
     return request("PATCH", resource, { query, body: { configs: { [name]: values.reset ? null : values.value } } });
   };
   confirmChange({

@@ -37,7 +37,7 @@ function undo({ name, topic_id }) {
   /** @type {(values: Values, dry_run: boolean) => Promise<{warnings?: string[]}>} */
   const send = (values, dry_run) =>
     request("POST", path`v1/deleted-topics/${topic_id}/undelete`, {
-      query: { dry_run },
+      query: { dry_run, force: true },
       body: { name: values.name, replace: Boolean(values.replace) },
     });
   confirmChange({
@@ -66,7 +66,7 @@ function purge({ name, topic_id }) {
     isDestructive: true,
     typed: name,
     apply: async () => {
-      await request("DELETE", path`v1/deleted-topics/${topic_id}`);
+      await request("DELETE", path`v1/deleted-topics/${topic_id}`, { query: { force: true } });
       return `Purged ${name}.`;
     },
   });

@@ -66,16 +66,16 @@ function resume(name, topic) {
 function promote(name, topic) {
   const { subject, topics } = scope(name, topic);
   /** @type {(values: Values, dry_run: boolean) => Promise<CutOver>} */
-  const send = ({ fence }, dry_run) =>
+  const send = ({ stopped }, dry_run) =>
     request("POST", path`v1/links/${name}/promote`, {
       query: { dry_run },
-      body: { topics, fence_source: Boolean(fence) },
+      body: { topics, producers_stopped: Boolean(stopped) },
     });
   confirmChange({
     title: `Promote ${subject}`,
     verb: "Promote",
-    about: "Copying ends, and clients can write here. Stop the producers and consumers at the source first.",
-    fields: checkbox("Deny writes at the source with an ACL", { name: "fence" }),
+    about: "An ACL denies writes at the source, copying ends, and clients can write here. Stop the clients at the source first.",
+    fields: checkbox("The producers have stopped; add no ACL", { name: "stopped" }),
     isDestructive: true,
     typed: topic ?? name,
     preview: async (values) => {

@@ -145,7 +145,7 @@ function remove({ name, partition_count }) {
       return [warnings(review.warnings), h("p", {}, await undoNote(isInternal(name) || name === "_schemas"))];
     },
     apply: async () => {
-      await request("DELETE", path`v1/topics/${name}`);
+      await request("DELETE", path`v1/topics/${name}`, { query: { force: true } });
       navigate("/topics");
       return `Deleted ${name}.`;
     },

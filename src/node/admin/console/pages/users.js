@@ -67,7 +67,7 @@ function remove({ name, principal }) {
   confirmChange({
     title: `Delete ${name}`,
     verb: "Delete user",
-    about: "The user can no longer log in. Its ACLs, roles and quotas stay.",
+    about: "The user can no longer log in, and leaves its roles. Its ACLs and quotas stay.",
     isDestructive: true,
     typed: isOwn ? name : undefined,
     preview: async () => warnings((await send(true)).warnings),
