@@ -15,6 +15,7 @@ mod roles;
 mod steps;
 mod subjects;
 mod syntax;
+mod users;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
