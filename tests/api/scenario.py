@@ -171,7 +171,7 @@ def links(cluster):
         write(cluster)
         assert task("rollback").progress == 1
         assert cluster.call(1, "unfence_source", "old", body=model("MirrorTopics")).topics == []
-        for path in ("links/old", "topics/linked"):
+        for path in ("links/old", "topics/linked?force=true"):
             httpx.delete(f"{cluster.url(1)}/v1/{path}").raise_for_status()
 
 

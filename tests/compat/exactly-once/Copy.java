@@ -5,6 +5,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.admin.Admin;
@@ -17,6 +18,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.serialization.LongDeserializer;
 import org.apache.kafka.common.serialization.LongSerializer;
 
@@ -47,9 +49,7 @@ public class Copy {
         out = "exactly-once-out-" + run;
         group = "exactly-once-" + run;
         try (Admin admin = Admin.create(common())) {
-            List<NewTopic> topics = new ArrayList<>();
-            for (String name : List.of(in, out)) topics.add(new NewTopic(name, PARTITIONS, (short) 3));
-            admin.createTopics(topics).all().get();
+            create(admin, PARTITIONS, in, out);
         }
         long start = System.nanoTime();
         fill(records);
@@ -73,6 +73,17 @@ public class Copy {
 
     static double seconds(long since) {
         return (System.nanoTime() - since) / 1e9;
+    }
+
+    /** Creates topics whose names are new. If a node is killed before it answers, the client's retry finds them created. */
+    static void create(Admin admin, int partitions, String... names) throws Exception {
+        for (String name : names) {
+            try {
+                admin.createTopics(List.of(new NewTopic(name, partitions, (short) 3))).all().get();
+            } catch (ExecutionException error) {
+                if (!(error.getCause() instanceof TopicExistsException)) throw error;
+            }
+        }
     }
 
     static Map<String, Object> common() {

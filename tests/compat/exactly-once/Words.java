@@ -12,7 +12,6 @@ import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
-import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -58,9 +57,7 @@ public class Words {
         String run = protocol + "-" + Long.toString(System.currentTimeMillis(), 36);
         String in = "words-in-" + run, out = "words-out-" + run;
         try (Admin admin = Admin.create(Copy.common())) {
-            List<NewTopic> topics = new ArrayList<>();
-            for (String name : List.of(in, out)) topics.add(new NewTopic(name, PARTITIONS, (short) 3));
-            admin.createTopics(topics).all().get();
+            Copy.create(admin, PARTITIONS, in, out);
             if (protocol.equals("streams")) {
                 ConfigEntry standby = new ConfigEntry("streams.num.standby.replicas", "1");
                 admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, "words-" + run),
