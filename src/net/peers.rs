@@ -254,6 +254,12 @@ impl Peers {
     /// Opens a connection of its own and asks who is there. It does not share the fate of an established connection.
     /// A broker that has offered a connection is asked there first, because it may accept no other.
     pub async fn probe(&self, address: &HostPort, within: Duration) -> ProbeOutcome {
+        #[cfg(feature = "simulation")]
+        if let Some((network, from)) =
+            super::simulated::installed().zip(self.shared.identity.clone())
+        {
+            return network.probe(from, address.clone()).await;
+        }
         let asked = timeout(within, async {
             if let Some(offered) = self.shared.offers.newest(address)
                 && let Some(reply) = offered.who_am_i().await

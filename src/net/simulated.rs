@@ -8,7 +8,9 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tokio::io::DuplexStream;
 
-use super::{BoxFuture, Error, FrameReader, FrameWriter, Identity, Limits, Reply, Stream};
+use super::{
+    BoxFuture, Error, FrameReader, FrameWriter, Identity, Limits, ProbeOutcome, Reply, Stream,
+};
 use crate::protocol::native::{Frame, HelloReply};
 use crate::types::{HostPort, tasks};
 
@@ -24,6 +26,9 @@ pub trait Network: Send + Sync {
         to: HostPort,
         frame: Frame,
     ) -> BoxFuture<'static, Result<Reply, Error>>;
+
+    /// Asks who is at `to`, on a connection of its own.
+    fn probe(&self, from: Arc<Identity>, to: HostPort) -> BoxFuture<'static, ProbeOutcome>;
 
     /// Opens a replica stream.
     fn open(&self, from: Arc<Identity>, to: HostPort) -> BoxFuture<'static, Result<Opened, Error>>;

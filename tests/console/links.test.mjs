@@ -113,7 +113,7 @@ site.test("a failed mirror shows its remedy, markup stays text, and a viewer get
   ]) {
     await side.api("POST", `v1/groups/${encodeURIComponent(group)}/reset-offsets`, { topic: "events", to });
   }
-  await source.api("DELETE", "v1/topics/gone");
+  await source.api("DELETE", "v1/topics/gone?force=true");
   await open(page, "links/primary");
   await seeColumn(page, "State", ["ACTIVE", "FAILED"]);
   await see(page.getByRole("alert").locator("code"), "kontiki link failover primary --topic gone");

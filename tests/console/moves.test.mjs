@@ -100,7 +100,7 @@ site.test("a broker is decommissioned once the others can take its replicas", as
   await press(page, "Decommission");
   await press(page, "Preview");
   await see(page.getByRole("dialog").getByRole("alert"), "has 3 replicas per partition");
-  await site.api("DELETE", "v1/topics/orders");
+  await site.api("DELETE", "v1/topics/orders?force=true");
   await fill(page, { "Type 3 to confirm": "3" });
   await confirm(page, {}, "Preview", "Decommission");
   await see(rowWith(page, /decommission/i), /^done$/);

@@ -132,7 +132,7 @@ site.test("a deletion is undone, and a deleted topic is purged", async (page) =>
   await confirm(page, { Name: "saved" }, "Undelete");
   await seeColumn(page, "End offset", ["1"]);
 
-  await site.send("DELETE", "v1/topics/saved");
+  await site.send("DELETE", "v1/topics/saved?force=true");
   await page.goto("/#/deleted-topics");
   await press(page, "Purge saved");
   await confirm(page, { "Type saved to confirm": "saved" }, "Purge topic");

@@ -18,7 +18,7 @@ const site = cluster(["--secure", "--tiered", "--set", "usage.sample.interval.ms
   await eventually(() => api("POST", `v1/groups/${GROUP}/reset-offsets`, { topic: TOPIC, to: "earliest" }));
   await api("POST", `v1/topics/${TOPIC}/trim`, { to: "1000" });
   await api("PATCH", "v1/brokers", { configs: { "topic.undelete.window.ms": "1d" } });
-  await api("DELETE", "v1/topics/gone");
+  await api("DELETE", "v1/topics/gone?force=true");
   await api("POST", "v1/users", { name: "payments-service", credential: { password: "secret" } });
   const resource = { resource_type: "Topic", resource_name: "payments.", pattern_type: "Prefixed" };
   const access = { principal: "User:payments-service", host: "10.0.3.7", operation: "Write", permission: "Allow" };

@@ -195,7 +195,7 @@ site.test("an access token gives the role over the Kafka protocol", async () => 
   assert.doesNotMatch(topics, /search\.in/);
   await kontiki(site, ["topic", "create", "payments.billing"], billing);
   await assert.rejects(kontiki(site, ["topic", "create", "search.billing"], billing), /authoriz/i);
-  await site.api("DELETE", "v1/topics/payments.billing");
+  await site.api("DELETE", "v1/topics/payments.billing?force=true");
 });
 
 site.test("after a key rotation, old logins go on and every node takes the new key", async (page) => {

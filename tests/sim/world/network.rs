@@ -241,6 +241,10 @@ impl Cluster {
 }
 
 impl Network for Cluster {
+    fn probe(&self, from: Arc<Identity>, to: HostPort) -> BoxFuture<'static, ProbeOutcome> {
+        Wire { cluster: self.clone(), from }.probe(to)
+    }
+
     fn call(
         &self,
         from: Arc<Identity>,
