@@ -30,3 +30,14 @@ impl WantedFactor {
         image.rows::<Self>().get(&topic_id).map(|_| MetadataRecord::remove_row::<Self>(&topic_id))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_row_matches_its_golden_bytes() {
+        Golden::new("wanted-factor").with::<WantedFactor>("WantedFactor").check();
+    }
+}
