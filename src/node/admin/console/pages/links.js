@@ -74,7 +74,8 @@ function promote(name, topic) {
   confirmChange({
     title: `Promote ${subject}`,
     verb: "Promote",
-    about: "An ACL denies writes at the source, copying ends, and clients can write here. Stop the clients at the source first.",
+    about:
+      "An ACL denies writes at the source, copying ends, and clients can write here. Stop the clients at the source first.",
     fields: checkbox("The producers have stopped; add no ACL", { name: "stopped" }),
     isDestructive: true,
     typed: topic ?? name,
