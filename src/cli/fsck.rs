@@ -430,7 +430,7 @@ mod tests {
         for (cluster_id, expected) in [(None, 0), (Some(Uuid([1; 16])), 1)] {
             let node_id = NodeId(1);
             let metadata =
-                check::Checked { node_id, cluster_id, snapshot_index: None, last_index: None };
+                check::Checked { node_id, cluster_id, snapshot_index: None, last_index: None, member_count: 0 };
             let mut report = Report { metadata: Some(metadata), ..Report::default() };
             report.log_dir(&missing).unwrap();
             assert_eq!(report.issues.len(), expected);

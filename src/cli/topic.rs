@@ -75,7 +75,7 @@ enum TopicCommand {
         /// Remove the records now, so that the deletion cannot be undone
         #[arg(long)]
         permanent: bool,
-        /// Confirm deleting a topic that is in use or internal
+        /// Confirm deleting a topic that is in use or internal, or with --permanent one that has records
         #[arg(long)]
         yes: bool,
     },

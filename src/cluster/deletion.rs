@@ -61,8 +61,10 @@ impl ClusterService {
         // Each read of the metadata waits for news of a dead broker, so they run side by side.
         let review = Box::pin(self.review_deletion(context, &request.names));
         let (plans, checked) = join(review, self.check_deletions(context, request.clone())).await;
-        let (checked, review) =
-            (checked?, Review::from_iter(plans.into_iter().map(|it| it.review)));
+        let checked = checked?;
+        let review = Review::from_iter(
+            plans.into_iter().map(|it| if request.permanent { it.for_good() } else { it.review }),
+        );
         let deletion = match intent.obstacle(&review) {
             None => self.delete_checked(context, &request, checked).await?,
             Some(_) => {

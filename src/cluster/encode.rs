@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_schemas::registry::{Call, Request, escape};
+use kontiki_schemas::registry::{Call, Code, Request, escape};
+use serde::de::IgnoredAny;
 
+use super::source::Source;
+use super::subject_views::parsed;
 use super::{ClusterService, Result, refused};
 use crate::client::Record;
 use crate::protocol::ErrorCode;
-use crate::schema::{Encoder, Part, Registry, Selector};
+use crate::schema::{Encoder, Part, Permit, Registry, Selector};
 use crate::service::schemas::topic_of;
 use crate::service::search::Load;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -31,6 +34,23 @@ impl ClusterService {
     /// cluster's built-in one.
     pub(super) fn registry(&self) -> Option<Arc<Registry>> {
         self.policy.schema_registry.clone().or_else(|| self.policy.own_registry.source())
+    }
+
+    /// The caller's right to the schemas of the built-in registry. `None` with another registry, which knows only the
+    /// node's login.
+    pub(super) fn permit(&self, context: &RequestContext) -> Option<Permit> {
+        let (Source::Local { service, .. }, None) = (&self.source, &self.policy.schema_registry)
+        else {
+            return None;
+        };
+        let (service, context) = (service.clone(), context.clone());
+        Some(Permit::new(Box::new(move |path| {
+            let (service, context) = (service.clone(), context.clone());
+            Box::pin(async move {
+                let found = service.call_registry(&context, Call::get(path)).await;
+                found.map(drop).map_err(|it| it.message)
+            })
+        })))
     }
 
     /// Encodes the JSON keys or values of `records` with a schema; null ones stay null. Fails as a
@@ -62,6 +82,13 @@ impl ClusterService {
             if let Some(target) = alias.ok().filter(|it| !it.is_empty()) {
                 self.policy.authorize(context, AclOperation::Describe, topic_of(&target))?;
                 *name = target;
+            }
+        }
+        if let (None, Selector::Id(id)) = (&self.policy.schema_registry, &encoding.selector) {
+            match self.read_registry(context, &format!("/schemas/ids/{id}")).await? {
+                // The encoder names the missing schema.
+                Err(failure) if failure.is(Code::NoSchema) => {}
+                answer => _ = parsed::<IgnoredAny>(answer)?,
             }
         }
         self.policy.workers.run(Load::Encode, Box::pin(encode(registry, records, encoding))).await?

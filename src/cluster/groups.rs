@@ -62,8 +62,9 @@ pub struct GroupDescription {
     pub offsets: Vec<PartitionLag>,
     /// The number of offsets that are omitted because the caller may not describe their topics.
     pub omitted_offsets: usize,
-    /// The total lag over the partitions with a committed offset or, for a share group, over all partitions. Null if
-    /// there is no such partition, if the coordinator or a leader does not answer, or if offsets are omitted.
+    /// The total lag over the partitions with a committed offset, and over all partitions of a topic that members read or
+    /// that a share group uses. Null if there is no such partition, if the coordinator or a leader does not answer, or if
+    /// offsets are omitted.
     pub lag: Option<i64>,
     /// The worst backlog of the partitions. Null if one is unknown, if there is no offset, or if offsets are omitted.
     pub backlog: Option<Backlog>,
@@ -202,7 +203,9 @@ impl ClusterService {
             committed.retain(|_, start_offset| *start_offset >= 0);
         } else {
             // The group may have committed again, and a row's offset must be the one that its lag refers to.
-            committed.extend(reported.iter().map(|(id, it)| (id.clone(), it.0)));
+            for (id, offset) in committed.iter_mut().filter(|it| *it.1 >= 0) {
+                *offset = reported.get(id).map_or(*offset, |it| it.0);
+            }
         }
         let ends = end_offsets(admin, &cluster, &consumed).await;
         let offsets = Vec::from_iter(consumed.into_iter().map(|id| {
@@ -212,9 +215,10 @@ impl ClusterService {
             let backlog = backlog.flatten();
             PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag, backlog }
         }));
-        // A share group's configs say where it starts in a partition without an offset. A consumer group's clients decide
-        // that, so it has no lag there. To them, a negative offset means "no offset".
-        let counted = offsets.iter().filter(|it| is_share || it.offset >= Some(0));
+        // A consumer group's partition without an offset has a lag only while members read its topic. A negative offset
+        // means "no offset".
+        let counted =
+            offsets.iter().filter(|it| is_share || it.offset >= Some(0) || it.lag.is_some());
         let lag = total_lag(counted.map(|it| it.lag)).filter(|_| omitted_offsets == 0);
         let beyond =
             offsets.iter().find(|it| it.lag.is_none() && it.end.is_some() && it.offset > it.end);
@@ -257,9 +261,12 @@ impl ClusterService {
         for (deleted, name) in names.iter().enumerate() {
             let admin =
                 self.admin_for(context, AclOperation::Delete, Resource::Group(name)).await?;
-            // If this fails, so does the deletion, or it is a share group, which no reset can bring back.
-            let committed = admin.group_offsets(name).await.unwrap_or_default().into_iter();
-            let committed = committed.filter(|(id, offset)| {
+            let committed = match admin.group_offsets(name).await {
+                // A share group, which no reset can bring back, or no group at all.
+                Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
+                read => read.map_err(|error| after_deleting(error, &names, deleted))?,
+            };
+            let committed = committed.into_iter().filter(|(id, offset)| {
                 *offset >= 0 && self.may_describe(context, Resource::Topic(&id.topic))
             });
             let offsets = Vec::from_iter(
@@ -271,7 +278,7 @@ impl ClusterService {
                     .await
                     .map_err(|error| after_deleting(error, &names, deleted))?;
                 let former = FormerOffsets { group: name.clone(), is_deletion: true, offsets };
-                undo.extend(self.keep_former_offsets(context, former, &mut warnings).await);
+                undo.extend((!former.offsets.is_empty()).then(|| former.undo_command()));
                 continue;
             }
             self.check_access(context, AclOperation::Delete, Resource::Group(name)).await?;

@@ -51,10 +51,16 @@ impl ClusterService {
         self.policy.authorize(context, AclOperation::Read, Resource::Topic(&request.topic))?;
         let load = if request.criteria.is_search() { Load::Search } else { Load::Read };
         let workers = self.policy.workers.clone();
-        workers.run(load, Box::pin(self.read_page(request))).await?
+        let decoder =
+            request.decode.then(|| Decoder::new(self.registry()).with_permit(self.permit(context)));
+        workers.run(load, Box::pin(self.read_page(request, decoder))).await?
     }
 
-    async fn read_page(self, request: BrowseRequest) -> Result<(Page, Cursor)> {
+    async fn read_page(
+        self,
+        request: BrowseRequest,
+        decoder: Option<Decoder>,
+    ) -> Result<(Page, Cursor)> {
         let BrowseRequest { topic, partitions, start, criteria, committed_only, wait, .. } =
             request;
         let is_search = criteria.is_search();
@@ -80,7 +86,7 @@ impl ClusterService {
         let scan = Scan {
             topic: &topic,
             filter,
-            decoder: request.decode.then(|| Decoder::new(self.registry())),
+            decoder,
             limit: request.limit,
             batch_size_max: (is_search || request.decode)
                 .then_some(self.policy.workers.batch_size_max),

@@ -107,7 +107,11 @@ impl ClusterService {
 
     /// Sends a GET for `target` to the built-in schema registry. A node that cannot serve it, such
     /// as a dedicated controller, asks a broker.
-    async fn read_registry(&self, context: &RequestContext, target: &str) -> Result<Answer> {
+    pub(super) async fn read_registry(
+        &self,
+        context: &RequestContext,
+        target: &str,
+    ) -> Result<Answer> {
         if let Source::Local { service, .. } = &self.source {
             match Box::pin(service.call_registry(context, Call::get(target))).await {
                 Err(failure) if failure.is(Code::Unavailable) => {}
@@ -119,7 +123,7 @@ impl ClusterService {
     }
 }
 
-fn parsed<T: DeserializeOwned>(answer: Answer) -> Result<T> {
+pub(super) fn parsed<T: DeserializeOwned>(answer: Answer) -> Result<T> {
     let body = answer.map_err(|failure| {
         let code = match failure.http_status() {
             403 => ErrorCode::TopicAuthorizationFailed,

@@ -35,6 +35,10 @@ impl ControlPlane for WithListeners {
         self.quorum.clock()
     }
 
+    fn note_losses(&self, losses: &[crate::metadata::losses::Loss]) {
+        self.quorum.note_losses(losses);
+    }
+
     fn is_rewound(&self) -> bool {
         self.quorum.is_rewound()
     }

@@ -191,7 +191,9 @@ impl Start<'_> {
         cancelled: impl Future,
     ) -> Result<bool, Error> {
         let metadata_at_start = parts.quorum.image();
-        self.check_is_alone(&parts.quorum)?;
+        self.config
+            .check_is_alone(parts.quorum.peer_directory().members().len())
+            .map_err(io::Error::other)?;
         let peer_server = self.serve_peers(parts, listeners.peer, listeners.shared)?;
         self.serve_admin(parts, listeners.admin, listeners.registry)?;
         tokio::select! {
@@ -203,7 +205,6 @@ impl Start<'_> {
             joined = parts.quorum.enter(self.config.topology().voters()) => joined?,
         }
         self.start_security(&parts.quorum, &metadata_at_start).await?;
-        self.report_rewind(&parts.quorum);
         if self.topology.roles == Roles::Controller {
             super::min_isr_seed::spawn(self.config.controller.min_isr, &parts.quorum);
             let node = self.dedicated_controller(parts);
@@ -472,39 +473,6 @@ impl Start<'_> {
             self.control.admin_api().spawn(boxed(backups));
         }
         Ok(())
-    }
-
-    /// Fails if this node admits no other node, although its stored metadata has some.
-    fn check_is_alone(&self, quorum: &Quorum) -> io::Result<()> {
-        let (image, members) = (quorum.image(), quorum.peer_directory().members());
-        let has_others =
-            members.len() > 1 || image.brokers.keys().any(|id| *id != self.config.node_id);
-        match self.config.listeners.peers.closed.first().filter(|_| has_others) {
-            None => Ok(()),
-            Some(name) => Err(io::Error::other(format!(
-                "this node's cluster has other nodes, but listener {name} does not authenticate them, so any caller \
-                 could bypass every ACL; follow docs/securing-a-cluster.md, or add User:ANONYMOUS to super.users if \
-                 every such caller is trusted"
-            ))),
-        }
-    }
-
-    /// Has the controller keep a trace if this node has set diverged metadata aside.
-    fn report_rewind(&self, quorum: &Quorum) {
-        let (quorum, node) = (quorum.clone(), self.config.node_id);
-        let (is_rewound, is_controller) =
-            (quorum.is_rewound(), self.topology.roles == Roles::Controller);
-        if is_rewound {
-            tokio::spawn(boxed(async move {
-                let reporter = broker::LossReporter::default();
-                reporter.note(crate::metadata::losses::Loss::Metadata { node });
-                reporter.flush(&quorum, node).await;
-                // A broker does this once it has opened its logs.
-                if is_controller && let Err(error) = quorum.forget_rewind() {
-                    crate::types::log::warn!(%error, "cannot note that the loss of metadata is reported");
-                }
-            }));
-        }
     }
 
     fn limits_follower(&self) -> Arc<LimitsFollower> {

@@ -24,6 +24,8 @@ pub struct Checked {
     pub snapshot_index: Option<u64>,
     /// Last entry of the log.
     pub last_index: Option<u64>,
+    /// The number of voters and learners in the last membership.
+    pub member_count: usize,
 }
 
 /// Keeps a node from starting on the directory for as long as the file lives; an error when one runs on it.
@@ -53,7 +55,7 @@ pub fn check(path: &Path, scratch: &Path) -> Result<Checked, Error> {
     let cluster_id = identity.cluster.map(|cluster| cluster.cluster_id);
     let (log, snapshots) = (path.join(LOG_DIRECTORY), path.join(SNAPSHOT_DIRECTORY));
     let mut checked =
-        Checked { node_id: identity.node_id, cluster_id, snapshot_index: None, last_index: None };
+        Checked { node_id: identity.node_id, cluster_id, snapshot_index: None, last_index: None, member_count: 0 };
     if !log.join("db").exists() {
         if let Some(cluster_id) = cluster_id {
             return Err(Error::Emptied { path: path.to_owned(), missing: "its log", cluster_id });
@@ -74,10 +76,18 @@ pub fn check(path: &Path, scratch: &Path) -> Result<Checked, Error> {
         error => error,
     };
     let store = LogStore::open(&copies.0).map_err(original)?;
-    let last = store.check().map_err(|error| damaged(LOG_DIRECTORY, &error))?;
+    let mut member_count = None;
+    let last = store.visit(|entry| {
+        if let openraft::EntryPayload::Membership(members) = &entry.payload {
+            member_count = Some(members.nodes().count());
+        }
+    });
+    let last = last.map_err(|error| damaged(LOG_DIRECTORY, &error))?;
     let snapshots = SnapshotStore::open(&copies.1).map_err(original)?;
     check_parts_match(path, &store, &snapshots)?;
     checked.last_index = last;
+    let of_snapshot = || Some(snapshots.latest()?.0.last_membership.membership().nodes().count());
+    checked.member_count = member_count.or_else(of_snapshot).unwrap_or(0);
     checked.snapshot_index = snapshots.last().map(|last| last.index);
     Ok(checked)
 }
@@ -147,6 +157,7 @@ mod tests {
             cluster_id: None,
             snapshot_index: None,
             last_index: None,
+            member_count: 0,
         };
         assert_eq!(checked, nothing);
 

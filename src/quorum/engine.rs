@@ -25,7 +25,7 @@ use super::store::marker::Marker;
 use super::store::snapshot_store::SnapshotStore;
 use super::store::state_machine::{Fault, StateMachine};
 use super::transport::Transport;
-use super::{Error, Inner, MetaDirectory, QuorumConfig, set_aside};
+use super::{Error, Inner, MetaDirectory, QuorumConfig, losses, set_aside};
 use crate::controller::LivenessConfig;
 use crate::metadata::MetadataImage;
 use crate::net::Identity;
@@ -92,7 +92,7 @@ impl Stores {
     /// carried over.
     async fn start_empty(path: &Path, vote: Option<Vote>) -> Result<Self, Error> {
         let io_error = |source| directory::Error::Io { path: path.to_owned(), source };
-        Marker::Rewound.set(path).map_err(io_error)?;
+        losses::note_rewind(path).map_err(io_error)?;
         let parts = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY];
         let aside = set_aside::move_aside(path, &parts).map_err(io_error)?;
         #[cfg(feature = "simulation")]
@@ -244,6 +244,7 @@ impl Inner {
             Wiring { config, identity, transport, moved, gate, contacts, recent_writes, images };
         let engine = Engine::start(wiring, stores).await?;
         assert!(self.replacement.set(engine).is_ok(), "the engine is replaced once");
+        self.losses.noted.notify_one();
         Ok(())
     }
 }

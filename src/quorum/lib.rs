@@ -28,6 +28,7 @@ mod formats;
 mod golden_test;
 mod holder;
 mod lease;
+mod losses;
 mod membership;
 pub mod migration;
 mod network;
@@ -143,6 +144,7 @@ struct Inner {
     silent: Mutex<Silent>,
     introductions: Mutex<BTreeMap<RaftNodeId, report::Introduction>>,
     moved: Moved,
+    losses: Arc<losses::Reports>,
     stopping: watch::Sender<bool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     first: Engine,
@@ -212,6 +214,7 @@ impl Quorum {
                 silent: Mutex::default(),
                 introductions: Mutex::default(),
                 moved,
+                losses: Arc::default(),
                 stopping: watch::Sender::new(false),
                 tasks: Mutex::default(),
                 first,
@@ -224,6 +227,8 @@ impl Quorum {
             inner.tasks.lock().push(spawn_until(&inner.stopping, reporting));
             let migrating = migration::run(Arc::downgrade(&inner));
             inner.tasks.lock().push(spawn_until(&inner.stopping, migrating));
+            let losing = losses::run(Arc::downgrade(&inner));
+            inner.tasks.lock().push(spawn_until(&inner.stopping, losing));
             Ok(Self { inner })
         })
     }

@@ -16,7 +16,7 @@ use super::store::directory::{
 };
 use super::store::marker::Marker;
 use super::transport::Transport;
-use super::{check, set_aside};
+use super::{check, losses, set_aside};
 use crate::codec;
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
@@ -130,7 +130,7 @@ pub fn reset(path: &Path, dry_run: bool) -> Result<Option<PathBuf>, Error> {
     }
     Marker::Copy.clear(path).map_err(io_error)?;
     if Marker::Diverged.is_set(path) {
-        Marker::Rewound.set(path).map_err(io_error)?;
+        losses::note_rewind(path).map_err(io_error)?;
     }
     let aside = set_aside::move_aside(path, &parts).map_err(io_error)?;
     Marker::Diverged.clear(path).map_err(io_error)?;

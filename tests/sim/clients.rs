@@ -85,7 +85,7 @@ pub(crate) fn start(cluster: &Cluster) {
     });
 }
 
-fn creatable(name: &str, partition_count: i32, replicas: usize) -> CreatableTopic {
+pub(crate) fn creatable(name: &str, partition_count: i32, replicas: usize) -> CreatableTopic {
     CreatableTopic {
         name: name.to_owned(),
         topic_id: kontiki_protocol::types::random::uuid(),
@@ -102,14 +102,14 @@ impl Cluster {
     }
 
     /// Where a client would look for the leader: any node's metadata, perhaps old.
-    fn leader(&self, id: TopicIdPartition) -> Option<NodeId> {
+    pub(crate) fn leader(&self, id: TopicIdPartition) -> Option<NodeId> {
         let brokers = self.brokers();
         let any = brokers.get(random(|random| random.below(brokers.len())))?;
         any.image().partition(id)?.leader.known()
     }
 
     /// Runs something at a broker, as it would at a request of a client. `None`: no answer.
-    async fn at<R, F>(&self, node: NodeId, work: impl FnOnce(Arc<Broker>) -> F + Send) -> Option<R>
+    pub(crate) async fn at<R, F>(&self, node: NodeId, work: impl FnOnce(Arc<Broker>) -> F + Send) -> Option<R>
     where
         R: Send + 'static,
         F: Future<Output = R> + Send + 'static,

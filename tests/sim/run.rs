@@ -14,7 +14,7 @@ use kontiki_protocol::types::random::Seeded;
 use kontiki_protocol::types::simulation::{World, take_marks, with_world};
 
 use crate::cluster::{Cluster, Plan};
-use crate::{clients, finalization, nemesis};
+use crate::{clients, finalization, losses, nemesis};
 
 pub(crate) struct Done {
     pub(crate) trace: u64,
@@ -139,6 +139,14 @@ fn simulate(cluster: &Cluster) -> u64 {
     cluster.stop_clients();
     go(&|| cluster.is_quiet(), "the replicas become equal", HEALED_WITHIN);
     cluster.check_end();
+    let is_done = Arc::new(AtomicBool::new(false));
+    let (faults, done) = (losses::run(cluster.clone()), is_done.clone());
+    let losing = async move {
+        faults.await;
+        done.store(true, Ordering::Relaxed);
+    };
+    with_world(|world| world.spawn_in(0, losing));
+    go(&|| is_done.load(Ordering::Relaxed), "losses are reported", Duration::from_secs(600));
     steps
 }
 

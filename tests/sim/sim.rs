@@ -17,6 +17,7 @@ mod invariants;
 mod clients;
 mod cluster;
 mod finalization;
+mod losses;
 mod majority;
 mod mixed;
 mod nemesis;
@@ -59,6 +60,7 @@ const PATHS: &[&str] = &[
     "a slow member is to leave the ISR",
     "a snapshot of the leader is installed",
     "a subscription is older than the present one",
+    "acknowledged records are lost, and reported",
     "an ISR change came too late",
     "an ISR change comes twice",
     "an ISR change is refused as a whole",
@@ -81,6 +83,7 @@ fn of_storage() -> impl Iterator<Item = Regression> {
     [Regression::TrustBegunFlush, Regression::SkipRecoveredSync, Regression::SkipTruncationSync]
         .into_iter()
         .chain(majority::BUGS)
+        .chain([Regression::VoteWhenStale, Regression::KeepNoLosses])
 }
 
 fn text(name: &str) -> Option<String> {

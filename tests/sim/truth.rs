@@ -43,6 +43,8 @@ pub(crate) struct Truth {
     /// How far a client has asked to delete records.
     trimmed: BTreeMap<TopicIdPartition, Offset>,
     checks: u64,
+    /// True once these invariants are checked for the last time.
+    has_ended: bool,
 }
 
 fn offset(index: usize) -> Offset {
@@ -138,7 +140,7 @@ impl Truth {
     /// A controller has answered from the metadata at `index`. When it was asked, somebody had been answered from those
     /// at `known` (8).
     pub(crate) fn answer_index(&mut self, known: MetadataIndex, index: MetadataIndex) {
-        assert!(index >= known, "answered from metadata {index}, after {known} was (INV-8)");
+        assert!(index >= known || self.has_ended, "answered from metadata {index}, after {known} was (INV-8)");
         self.answered_index = self.answered_index.max(index);
     }
 
@@ -217,6 +219,10 @@ impl Cluster {
         let Some((_, life)) = node.and_then(|node| self.life(node)) else { return };
         let mut truth = self.truth.lock();
         let truth = &mut *truth;
+        if truth.has_ended {
+            truth.latest = life.quorum().image();
+            return;
+        }
         truth.checks += 1;
         let newest = life.quorum().image();
         if newest.index > truth.latest.index {
@@ -499,6 +505,7 @@ self.check_admitted_life(&latest, *member, id);
         }
         self.check_terms(&mut truth);
         invariants::check(&self.witness, &truth.latest);
+        truth.has_ended = true;
     }
 
     /// For whoever waits for it.

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::MetadataImage;
+use crate::metadata::losses::Loss;
 use crate::net::BoxFuture;
 use crate::protocol::native::QuorumStatus;
 use crate::quorum::Quorum;
@@ -37,6 +38,9 @@ pub trait ControlPlane: fmt::Debug + Send + Sync + 'static {
         Arc::new(ClusterClock::unchecked())
     }
 
+    /// See [`Quorum::note_losses`].
+    fn note_losses(&self, _losses: &[Loss]) {}
+
     /// Whether the cluster has lost metadata that this node had applied, since [`ControlPlane::forget_rewind`].
     fn is_rewound(&self) -> bool {
         false
@@ -50,6 +54,10 @@ pub trait ControlPlane: fmt::Debug + Send + Sync + 'static {
 impl ControlPlane for Quorum {
     fn images(&self) -> watch::Receiver<Arc<MetadataImage>> {
         Quorum::images(self)
+    }
+
+    fn note_losses(&self, losses: &[Loss]) {
+        Quorum::note_losses(self, losses);
     }
 
     fn is_rewound(&self) -> bool {

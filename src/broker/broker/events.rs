@@ -13,6 +13,7 @@ use super::streams::alter_partition::IsrChanges;
 use super::streams::quorum_changes::QuorumChanges;
 use super::ticks::Ticks;
 use crate::controller::sync_quorum::QuorumChange;
+use crate::metadata::losses::Loss;
 use crate::metadata::sync_quorum::SyncQuorum;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
@@ -25,7 +26,7 @@ pub(super) struct Events {
     pub(super) isr_changes: Arc<IsrChanges>,
     pub(super) quorum_changes: Arc<QuorumChanges>,
     pub(super) log_reporter: Arc<LogReporter>,
-    pub(super) losses: Arc<super::LossReporter>,
+    pub(super) control: Arc<dyn super::ControlPlane>,
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
     pub(super) evictions: Arc<Evictions>,
@@ -96,8 +97,8 @@ impl PartitionEvents for Events {
         self.log_reporter.want(partition);
     }
 
-    fn lost(&self, loss: crate::metadata::losses::Loss) {
-        self.losses.note(loss);
+    fn lost(&self, losses: &[Loss]) {
+        self.control.note_losses(losses);
     }
 
     fn written(&self, partition: TopicIdPartition) {

@@ -33,7 +33,6 @@ pub mod link;
 #[cfg(test)]
 mod log_start_test;
 mod log_reporter;
-mod loss_reporter;
 pub mod membership;
 mod metrics;
 mod offline;
@@ -78,7 +77,6 @@ pub use coordinator::{Coordinators, InternalTopicConfig, InternalTopicsConfig, P
 pub use link::simulated as simulated_link;
 #[cfg(feature = "simulation")]
 pub use log_reporter::LogReporter;
-pub use loss_reporter::LossReporter;
 pub use membership::visibility::wait_until_visible;
 pub use metrics::Metrics;
 pub use metrics::traffic::{TrafficCounters, TrafficReader};

@@ -554,7 +554,7 @@ impl Reconciler {
         let is_held = |image: &MetadataImage, id: &TopicIdPartition| {
             image.partition(*id).is_some_and(|partition| partition.replicas.contains(&me))
         };
-        let (mut removals, replaced) = (Vec::new(), self.mirrors.replaced());
+        let (mut removals, mut losses, replaced) = (Vec::new(), Vec::new(), self.mirrors.replaced());
         for (id, log) in self.recovered.extract_if(|id, _| !is_held(image, id)) {
             let is_deleted = is_held(&before, &id) && !replaced.contains(&id.topic_id);
             if is_deleted && self.identity.trusts_stored_metadata() {
@@ -566,11 +566,12 @@ impl Reconciler {
                 let is_forgotten = image.topic_by_id(id.topic_id).is_none() && (self.is_rewound || !is_held(&before, &id));
                 if from < to && is_forgotten && !replaced.contains(&id.topic_id) && crate::metadata::deleted::hidden_id(&name.topic).is_none() {
                     let (topic, partition) = (name.topic.to_string(), name.partition);
-                    self.events.lost(crate::metadata::losses::Loss::Records { topic, partition, node: me, from, to, is_saved: true });
+                    losses.push(crate::metadata::losses::Loss::Records { topic, partition, node: me, from, to, is_saved: true });
                 }
                 removals.push(Removal::SetAside(log));
             }
         }
+        self.events.lost(&losses);
         self.deletions.run(removals);
     }
 

@@ -147,7 +147,6 @@ pub(super) struct Work {
     pub(super) reconciler: Reconciler,
     pub(super) sender: AlterPartitionSender,
     pub(super) log_reporter: Arc<LogReporter>,
-    pub(super) losses: Arc<super::LossReporter>,
     pub(super) quorum_changes: Arc<QuorumChanges>,
     pub(super) control: Arc<dyn ControlPlane>,
     pub(super) ticks: Arc<Ticks>,
@@ -163,7 +162,6 @@ impl Work {
             () = self.reconciler.run(images) => {}
             () = self.sender.run() => {}
             () = self.log_reporter.run(&*self.control, |id| self.registry.get(id)) => {}
-            () = self.losses.run(&*self.control, me) => {}
             () = self.quorum_changes.run(&*self.control, me) => {}
             () = self.ticks.run(&self.registry, &self.logs) => {}
             () = self.isolation.run(&self.registry) => {}

@@ -203,9 +203,8 @@ impl<'a> Wiring<'a> {
         );
         let log_reporter = Arc::new(log_reporter.with_empty_at_stop(self.logs.empty_at_stop()));
         let quorum_changes = Arc::<QuorumChanges>::default();
-        let losses = Arc::<super::LossReporter>::default();
         let events = Events {
-            losses: losses.clone(),
+            control: self.control.clone(),
             quorum_changes: quorum_changes.clone(),
             publication: self.publication.clone(),
             isr_changes: isr_changes.clone(),
@@ -227,7 +226,6 @@ impl<'a> Wiring<'a> {
                 metrics: self.resources.metrics.clone(),
             },
             log_reporter,
-            losses,
             quorum_changes,
             control: self.control.clone(),
             ticks,

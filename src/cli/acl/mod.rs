@@ -59,7 +59,7 @@ enum AclCommand {
 struct RemoveArgs {
     #[command(flatten)]
     selection: Selection,
-    /// Confirm a removal that omits the user, resource or operation, or that opens a resource to every client; on a terminal, do not ask
+    /// Confirm a removal that omits the user, resource or operation, opens a resource to every client, or lifts a link's fence; on a terminal, do not ask
     #[arg(long)]
     yes: bool,
     /// Succeed if no ACL matches
@@ -124,7 +124,8 @@ async fn remove(connect: &Connect, args: RemoveArgs) -> Result<(), Failure> {
         return print(&session, &plan, "would remove", NO_MATCH);
     }
     if !args.yes
-        && (plan.review.first(&[Concern::Exposure]).is_some() || !args.selection.is_complete())
+        && (plan.review.first(&[Concern::Exposure, Concern::Dependency]).is_some()
+            || !args.selection.is_complete())
     {
         print(&session, &plan, "would remove", NO_MATCH)?;
         return Err(Failure::usage("nothing was removed; repeat the command with --yes"));

@@ -153,7 +153,7 @@ pub(super) async fn plan(
         (None, Some(acls)) => _ = Box::pin(planner.acls(acls, &|_| true, None)).await?,
         (None, None) => {}
     }
-    Box::pin(planner.prune_users(unwanted_users, manifest)).await;
+    Box::pin(planner.prune_users(unwanted_users, manifest)).await?;
     planner.plan.changes.sort_by_key(Change::stage);
     Ok(planner.plan)
 }

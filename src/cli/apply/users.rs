@@ -150,9 +150,13 @@ impl Planner<'_> {
     }
 
     /// Must follow all other planning, because its review names what the users leave behind.
-    pub(super) async fn prune_users(&mut self, present: BTreeSet<String>, manifest: &Manifest) {
+    pub(super) async fn prune_users(
+        &mut self,
+        present: BTreeSet<String>,
+        manifest: &Manifest,
+    ) -> Result<(), Failure> {
         if present.is_empty() {
-            return;
+            return Ok(());
         }
         let (Target { service, context, .. }, names) =
             (self.target, Vec::from_iter(present.iter().map(String::as_str)));
@@ -160,7 +164,7 @@ impl Planner<'_> {
             self.options.login.as_ref().map(|(name, mechanism)| (name.as_str(), *mechanism));
         // Nothing outside the prefix changes.
         let mut outside = match self.options.prefix {
-            Some(_) => service.roles(context).await.unwrap_or_default(),
+            Some(_) => service.roles(context).await?,
             None => Default::default(),
         };
         outside.retain(|role, _| !self.options.prefix().has_principal(role));
@@ -194,5 +198,6 @@ impl Planner<'_> {
                 Step::DeleteUser(name.clone(), kept(&name)),
             );
         }
+        Ok(())
     }
 }

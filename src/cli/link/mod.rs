@@ -114,7 +114,7 @@ enum LinkCommand {
     Promote {
         #[command(flatten)]
         change: Change,
-        /// Keep the fence at the source also if the promotion is refused
+        /// Rely on the fence although no ACL allows writes at the source, and keep it if the promotion is refused
         #[arg(long)]
         fence_source: bool,
         /// Promote without a fence, because no producer writes to the source any more

@@ -1,4 +1,4 @@
-//! Keeps the offsets that a reset or a deletion replaces.
+//! Keeps the offsets that a reset replaces.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::views::{MirrorView, missing_start, summarised};
-use super::{Calls, EFFECT_WITHIN, Ends, POLL, concerns, refusal};
+use super::{Calls, EFFECT_WITHIN, Ends, POLL, concerns, refusal, relay};
 use crate::broker::link::questions::Question;
 use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::broker::link::sync::SyncStatus;
@@ -17,6 +17,7 @@ use crate::metadata::link::MirrorState;
 use crate::metadata::protection::Scope;
 use crate::metadata::reasons::NoteReason;
 use crate::protocol::ErrorCode;
+use crate::service::link_calls::CheckWriters;
 use crate::service::{AclOperation, RequestContext};
 use crate::{ClusterService, Result};
 
@@ -32,7 +33,7 @@ pub enum Fence {
     /// The fence is lifted if the promotion is refused.
     #[default]
     OnSuccess,
-    /// The fence stays if the promotion is refused.
+    /// The fence stays if the promotion is refused. The caller states that no producer is a super user.
     Always,
     /// The caller states that the producers have stopped.
     Never,
@@ -312,6 +313,9 @@ impl ClusterService {
         if fences && request.dry_run && !following(&status, &chosen).is_empty() {
             calls.source(Question::CheckFence).await?;
         }
+        if request.fence == Fence::OnSuccess {
+            check_writers(calls, &following(&status, &chosen)).await?;
+        }
         let (started, mut watch, mut fenced) = (Instant::now(), Watch::default(), Vec::new());
         let deadline =
             started + if request.dry_run { QUIET + 2 * POLL } else { request.wait.max(2 * QUIET) };
@@ -428,6 +432,24 @@ impl ClusterService {
             }
             sleep(POLL / 4).await;
         }
+    }
+}
+
+/// Fails if the source's ACLs show that a fence may not stop the producers of one of `topics`.
+async fn check_writers(calls: Calls<'_>, topics: &[String]) -> Result<()> {
+    let ends = calls.ends(topics).await?;
+    let written = ends.iter().filter(|it| !it.1.as_ref().is_ok_and(|it| it.high_watermark == 0));
+    let mut topics = Vec::from_iter(written.map(|it| it.0.topic.to_string()));
+    topics.dedup();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    match relay(calls.admin, &CheckWriters { link: calls.link.to_owned(), topics }).await {
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
+            let reason = "a broker is too old to check the source's producers; pass --fence-source if none is a super user";
+            Err(refusal("nothing was promoted", &[reason.to_owned()]))
+        }
+        checked => checked,
     }
 }
 

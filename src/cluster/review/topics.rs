@@ -23,6 +23,16 @@ pub struct DeletionPlan {
     /// The records that go, as in `up to 5 records (1.2 kB)`.
     pub records: String,
     pub review: Review,
+    is_empty: bool,
+}
+
+impl DeletionPlan {
+    /// The review of a deletion that cannot be undone.
+    pub(crate) fn for_good(mut self) -> Review {
+        let loss = format!("topic {} has {}, and cannot be undeleted", self.name, self.records);
+        self.review.add(Concern::Loss, (!self.is_empty).then_some(loss));
+        self.review
+    }
 }
 
 impl ClusterService {
@@ -56,6 +66,7 @@ impl ClusterService {
                 name: name.clone(),
                 records: "its records".to_owned(),
                 review,
+                is_empty: is_known,
             });
         }
         plans
@@ -124,5 +135,5 @@ pub(crate) fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail)
             used.unknown.map(|it| format!("topic {name} may have further users: {it}")),
         );
     }
-    DeletionPlan { name, records, review }
+    DeletionPlan { name, records, review, is_empty: contents.record_count == Some(0) }
 }

@@ -10,6 +10,7 @@ use crate::metadata::losses::{Loss, LossCount, Losses};
 use crate::metadata::security::AclOperation;
 use crate::metadata::{LeaderRecovery, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Form, Message, Schema};
+use crate::types::probes::regressed;
 use crate::types::{Offset, TopicIdPartition};
 
 /// The most losses that one decision stores. Further ones are only counted.
@@ -20,7 +21,7 @@ const SIZE_MAX: usize = 4 << 20;
 
 /// The records that store `losses`. There are none before format level 9.
 fn records(image: &MetadataImage, mut losses: Vec<Loss>) -> Vec<MetadataRecord> {
-    if losses.is_empty() || image.form() == Form::Level8 {
+    if losses.is_empty() || image.form() == Form::Level8 || regressed!(KeepNoLosses) {
         return Vec::new();
     }
     let (rows, before) = (image.rows::<Losses>(), image.loss_count());

@@ -75,8 +75,8 @@ pub(super) async fn add(
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Force {
-    /// Allows a filter that names neither a principal nor a resource, and the removal of a resource's last ACL when
-    /// that opens the resource to all clients.
+    /// Allows a filter that names neither a principal nor a resource, the removal of a resource's last ACL when
+    /// that opens the resource to all clients, and the removal of a link's fence.
     #[serde(default)]
     force: bool,
 }
@@ -92,7 +92,7 @@ pub(super) async fn remove(
     let mut change = call.cluster.plan_acl_removal(&call.context, &[filter.into()]).await?;
     if !dry_run {
         let broad = is_broad.then_some("the filter names neither a principal nor a resource");
-        let risk = broad.or(change.review.first(&[Concern::Exposure]));
+        let risk = broad.or(change.review.first(&[Concern::Exposure, Concern::Dependency]));
         if let Some(risk) = risk.filter(|_| !force) {
             let detail = format!("{risk}; check with dry_run=true, and repeat with force=true");
             return Err(Problem::new(StatusCode::CONFLICT, detail));

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::{env, fs};
 
 use super::{Config, Topology};
 use crate::logging::Format;
 use crate::metadata::config::Durability;
-use crate::types::NodeId;
+use crate::quorum::{check, peek};
+use crate::types::{NodeId, random};
 
 /// The facts about a node that `kontiki config check`, `doctor` and `server` report or act on.
 #[derive(Debug)]
@@ -55,5 +57,37 @@ pub fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), St
     warnings.extend(config.check_directories()?);
     warnings.extend(config.check_bucket_directory());
     warnings.extend(crate::quorum::migration::warning(&config.metadata_dir()));
-    config.check_owners()
+    config.check_owners()?;
+    config.check_is_alone(stored_member_count(config, warnings))
+}
+
+/// The number of members in a copy of the node's metadata. It is read only if the node admits no other, and else 0.
+fn stored_member_count(config: &Config, warnings: &mut Vec<String>) -> usize {
+    let meta = config.metadata_dir();
+    if config.listeners.peers.closed.is_empty() || !peek::was_used(&meta) {
+        return 0;
+    }
+    let scratch = env::temp_dir().join(format!("kontiki-check-{}", random::uuid()));
+    let checked = check::check(&meta, &scratch);
+    let _ = fs::remove_dir_all(&scratch);
+    checked.map(|it| it.member_count).unwrap_or_else(|error| {
+        warnings.push(format!(
+            "this node starts only if its cluster has no other node, and its metadata cannot be read: {error}"
+        ));
+        0
+    })
+}
+
+impl Config {
+    /// Fails if this node admits no other node, although its quorum has `member_count` voters and learners.
+    pub(crate) fn check_is_alone(&self, member_count: usize) -> Result<(), String> {
+        match self.listeners.peers.closed.first().filter(|_| member_count > 1) {
+            None => Ok(()),
+            Some(name) => Err(format!(
+                "this node's cluster has other nodes, but listener {name} does not authenticate them, so any caller \
+                 could bypass every ACL; follow docs/securing-a-cluster.md, or add User:ANONYMOUS to super.users if \
+                 every such caller is trusted"
+            )),
+        }
+    }
 }

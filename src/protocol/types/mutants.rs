@@ -149,6 +149,10 @@ pub enum Regression {
     MoveWithoutSyncs,
     /// The controller commits a change that was allowed before its caller lost the right.
     TrustOldAccess,
+    /// A voter that is known to be restored from an old copy votes without the absent voters.
+    VoteWhenStale,
+    /// The controller keeps no trace of a loss.
+    KeepNoLosses,
 }
 
 impl Regression {
@@ -197,6 +201,8 @@ impl Regression {
             Self::EndQuorumWithoutSyncs,
             Self::MoveWithoutSyncs,
             Self::TrustOldAccess,
+            Self::VoteWhenStale,
+            Self::KeepNoLosses,
         ]
         .into_iter()
     }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::View;
 use super::survey::Position;
 use crate::types::NodeId;
+use crate::types::probes::regressed;
 
 /// How long a cold start waits for absent voters once a majority is present.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
@@ -79,7 +80,7 @@ impl VotingCheck {
         }
         // The entries that this node has lost may be committed, and known only to the absent voters.
         let others = voters().count();
-        if self.is_stale && others <= absent.len() + 1 {
+        if self.is_stale && others <= absent.len() + 1 && !regressed!(VoteWhenStale) {
             return Voting::Stale { absent };
         }
         if !view.has_majority() && !was_asked {

@@ -143,10 +143,17 @@ impl LogStore {
 
     /// Reads every entry. The index of the last one.
     pub(crate) fn check(&self) -> io::Result<Option<u64>> {
+        self.visit(|_| {})
+    }
+
+    /// Shows every entry to `see`, in order. Returns the index of the last one.
+    pub(crate) fn visit(&self, mut see: impl FnMut(&Entry)) -> io::Result<Option<u64>> {
         let mut last = None;
         loop {
             let next = last.map_or(0, |last| last + 1);
-            match self.shared.read(next.., READ_SIZE_MAX)?.last() {
+            let entries = self.shared.read(next.., READ_SIZE_MAX)?;
+            entries.iter().for_each(&mut see);
+            match entries.last() {
                 Some(entry) => last = Some(entry.log_id.index),
                 None => return Ok(last),
             }

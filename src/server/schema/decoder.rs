@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::registry::Asker;
 use super::wire::{Payload, SchemaId, find_frame};
-use super::{Error, Format, Registry, Result, SchemaFile, internal};
+use super::{Error, Format, Permit, Registry, Result, SchemaFile, internal};
 use crate::metadata::InternalTopic;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,7 @@ impl Decoded {
 #[derive(Debug, Clone, Default)]
 pub struct Decoder {
     registry: Option<Arc<Registry>>,
+    permit: Option<Arc<Permit>>,
     /// The schema files for keys and for values, indexed by [`Part`].
     files: [Option<SchemaFile>; 2],
     /// Whether records that are decoded with a schema file start with a schema id. If `None`, both layouts are
@@ -76,6 +77,11 @@ pub struct Decoder {
 impl Decoder {
     pub fn new(registry: Option<Arc<Registry>>) -> Self {
         Self { registry, ..Self::default() }
+    }
+
+    /// Makes the decoder use only the registry's schemas that `permit` allows.
+    pub fn with_permit(self, permit: Option<Permit>) -> Self {
+        Self { permit: permit.map(Arc::new), ..self }
     }
 
     /// Makes the decoder use `file` instead of the registry for `part` (keys or values), whether or not the
@@ -132,10 +138,12 @@ impl Decoder {
             return Some(json.map(|json| Decoded::new(Format::Internal, None, json)));
         }
         let (id, payload) = frame?;
-        let decoded =
-            self.registry.as_ref()?.schema(id, Asker::of(record.topic, part)).await.and_then(
-                |schema| Ok(Decoded::new(schema.format(), Some(id), schema.decode(payload, None)?)),
-            );
+        let mut schema = self.registry.as_ref()?.schema(id, Asker::of(record.topic, part)).await;
+        if let (Ok(_), Some(permit)) = (&schema, &self.permit) {
+            schema = permit.check(id).await.and(schema);
+        }
+        let decoded = schema
+            .and_then(|it| Ok(Decoded::new(it.format(), Some(id), it.decode(payload, None)?)));
         Some(decoded.map_err(|error| error.within(id)))
     }
 }

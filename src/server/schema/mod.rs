@@ -16,6 +16,7 @@ mod internal;
 mod json;
 mod limits;
 mod output;
+mod permit;
 mod protobuf;
 mod registry;
 mod wire;
@@ -39,6 +40,7 @@ pub(crate) use self::decoder::RawRecord;
 pub use self::decoder::{Decoded, Decoder, Doubt, Part};
 pub use self::encoder::Encoder;
 pub use self::file::{SchemaFile, format_of, read_schema};
+pub use self::permit::Permit;
 pub use self::registry::{Registry, RegistrySettings, RestReader, Selector};
 pub use self::wire::looks_framed;
 

@@ -19,7 +19,8 @@ use super::hidden_topics::CountHiddenTopics;
 use super::key_comparison::CompareKeys;
 use super::link_calls::bridge_8::{AskSourceV1, DescribeLinksV2, InspectSourceV1};
 use super::link_calls::{
-    AskSource, CheckTruncation, DescribeLinks, ListMirrorTopics, ReadWriteRules, ReleaseGroup,
+    AskSource, CheckTruncation, CheckWriters, DescribeLinks, ListMirrorTopics, ReadWriteRules,
+    ReleaseGroup,
 };
 use super::protections::ListProtections;
 use super::review::facts::ReadFacts;
@@ -76,6 +77,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<AskSourceV1>(),
     call::<AskSource>(),
     call::<ReadWriteRules>(),
+    call::<CheckWriters>(),
     call::<CheckTruncation>(),
     call::<ReleaseGroup>(),
     call::<ExportCredentials>(),

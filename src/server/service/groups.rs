@@ -2,6 +2,8 @@
 //!
 //! An operation that returns a future without being `async` is queued at the coordinator before it returns.
 
+use std::time::Duration;
+
 use futures_util::future::{Either, Ready, ready};
 use serde_json::json;
 
@@ -9,9 +11,12 @@ use super::AclOperation::{self, Delete, Describe, Read};
 use super::{BrokerService, RequestContext, Resource};
 use crate::broker::{Pending, Shards};
 use crate::controller::Refusal;
+use crate::controller::envelope::Request;
+use crate::controller::former_offsets::NoteFormerOffsets;
 use crate::coordinator::Changes;
 use crate::coordinator::group::consumer::RegexScope;
 use crate::coordinator::group::{Caller, GroupShard, Late};
+use crate::metadata::former_offsets::FormerOffsets;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribedConsumerGroup,
@@ -19,6 +24,8 @@ use crate::protocol::kafka::{
     ListedGroup, SyncGroupRequest, Text,
 };
 use crate::security::audit::Change;
+use crate::types::log::warn;
+use crate::types::tasks;
 
 /// A future of the group coordinator's answer, or of an immediate authorization error. It does not keep the
 /// request in memory.
@@ -221,16 +228,38 @@ impl BrokerService {
     ) -> impl Future<Output = Result<Result<(), ErrorCode>, ErrorCode>> {
         let mut trail = self.trail(context, || [Change::new("DeleteGroup", "Group", &id)]);
         let answer = self.on_group(context, Delete, id.clone(), |shards, group| {
-            shards.run(group, move |shard, _| shard.delete(&id))
+            shards.run(group, move |shard, _| {
+                let (group, offsets) = (id.to_string(), shard.commits_of(&id));
+                let (changes, result) = shard.delete(&id);
+                (changes, result.map(|()| FormerOffsets { group, is_deletion: true, offsets }))
+            })
         });
         if matches!(answer, Either::Right(_)) {
             trail.finish(Some(ErrorCode::GroupAuthorizationFailed));
         }
         async move {
-            let answer = answer.await;
+            let answer = answer.await.map(|it| it.map(|former| self.keep_offsets(context, former)));
             trail.finish(answer.flatten().err());
             answer
         }
+    }
+
+    /// Writes a deleted group's offsets into the history. The deletion does not wait for that, because it needs no quorum.
+    fn keep_offsets(&self, context: &RequestContext, mut former: FormerOffsets) {
+        former.offsets.retain(|it| self.broker.image().topic(&it.0).is_some());
+        if former.offsets.is_empty() {
+            return;
+        }
+        let (service, context, note) =
+            (self.service.clone(), context.clone(), NoteFormerOffsets(former));
+        tasks::spawn(tasks::boxed(async move {
+            if let Err(refusal) =
+                service.submit(&context, note.to_request(), Duration::from_secs(30)).await
+            {
+                let undo = note.0.undo_command();
+                warn!(%refusal, ?undo, "the history lacks the offsets of a deleted group");
+            }
+        }));
     }
 }
 

@@ -10,7 +10,7 @@ use super::groups::{member, refusal};
 use super::{BrokerService, RequestContext, Resource};
 use crate::controller::Refusal;
 use crate::coordinator::group::GroupShard;
-use crate::coordinator::group::positions::lag_behind;
+use crate::coordinator::group::positions::known_lag;
 use crate::coordinator::group::share::Progress;
 use crate::coordinator::{Changes, Context, CoordinatorRecord, InternalTopic};
 use crate::protocol::ErrorCode;
@@ -98,7 +98,7 @@ impl BrokerService {
                     let lag = ends
                         .get(&id)
                         .zip(progress.position())
-                        .map(|(end, at)| lag_behind(*end, at));
+                        .and_then(|(end, at)| known_lag(*end, at));
                     row.lag = lag.unwrap_or(-1);
                 }
                 Err(denial) if denial.code == ErrorCode::TopicAuthorizationFailed => {

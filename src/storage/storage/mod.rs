@@ -74,7 +74,7 @@ pub use fs::tape;
 pub use identity::Owner;
 pub use compaction::RemotePass;
 pub use log::{KnownTier, ProducerAges, Span, TierState, check_batch};
-pub use log::{Appended, PartitionLog, TimestampedOffset, ValidBatch};
+pub use log::{Appended, PartitionLog, SKIPPED_MAX, TimestampedOffset, ValidBatch};
 pub use log_dir::LIFE_FILE;
 pub use log_dir::{Damages, OfflineLog};
 pub use mover::MoveRefusal;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::checkpoint::parse_topic_id;
 use super::identity::IDENTITY;
-use super::log::{DAMAGE_MARK, EPOCHS, MOVE_MARK, PARTITION_METADATA, REPAIR_MARK};
+use super::log::{DAMAGE_MARK, EPOCHS, MOVE_MARK, PARTITION_METADATA, REPAIR_MARK, SKIPPED};
 use super::{Error, Result, fs};
 use crate::types::log::warn;
 use crate::types::{TopicId, TopicPartition};
@@ -15,7 +15,7 @@ use crate::types::{TopicId, TopicPartition};
 /// Returns true if `path` has one of the names that storage gives to the files in a partition directory.
 pub(super) fn is_log_file(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let fixed = [EPOCHS, PARTITION_METADATA, DAMAGE_MARK, REPAIR_MARK];
+    let fixed = [EPOCHS, PARTITION_METADATA, DAMAGE_MARK, REPAIR_MARK, SKIPPED];
     if name == MOVE_MARK || fixed.contains(&name.strip_suffix(".tmp").unwrap_or(name)) {
         return true;
     }

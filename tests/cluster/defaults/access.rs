@@ -1,13 +1,16 @@
 //! Tests that access ends with its removal, and that an entry which would match nobody is refused.
 
 use std::fs;
+use std::io::Read;
+use std::net::Shutdown;
 
 use kontiki::client::{Client, ClientConfig, Security};
 use kontiki_control::controller::NewToken;
+use kontiki_protocol::protocol::kafka::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use serde_json::{Value, json};
 
-use crate::harness::{request, request_with};
-use crate::link::site::{AUTHORIZER, Server, assert_names};
+use crate::harness::{kafka, request, request_with};
+use crate::link::site::{AUTHORIZER, Server, assert_names, becomes};
 
 /// A node whose command line is a super user, with a listener for SCRAM users, and the users `ann` and `bob`.
 async fn start() -> Server {
@@ -140,6 +143,46 @@ async fn a_schema_is_read_by_its_id_only_with_a_right_on_a_subject() {
     let added =
         request_with(ports.port(0), "POST", "/subjects/own-value/versions", ann, Some(&referring));
     assert_eq!(added.unwrap().status, 403);
+    server.ok("acl add --user ann --operation read --topic own");
+    server.ok("topic create own");
+    server.write("own", "\0\0\0\0\x01\x02x").await;
+    let read = || {
+        request_with(
+            server.admin_port,
+            "GET",
+            "/v1/topics/own/records?decode=true&from=earliest",
+            ann,
+            None,
+        )
+    };
+    let record = read().unwrap().json()["records"][0].take();
+    assert!(record["value_decoded"].is_null(), "{record}");
+    assert_names(&record["value_error"].to_string(), &["needs Describe"]);
+    let body = json!({"records": [{"value": "\"x\""}], "value_schema": {"schema": "1"}});
+    let write = || {
+        request_with(server.admin_port, "POST", "/v1/topics/own/records", ann, Some(&body)).unwrap()
+    };
+    assert_eq!(write().status, 403, "{}", write().body);
     server.ok("acl add --user ann --operation describe --topic t");
+    assert_eq!(read().unwrap().json()["records"][0]["value_decoded"]["json"], "\"x\"");
+    assert!(write().status < 300);
     assert_eq!(["/schemas/ids/1", "/schemas/ids/1/schema"].map(status), [200, 200]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_leaves_during_its_login_has_not_failed() {
+    let server = start().await;
+    let address = format!("127.0.0.1:{}", server.spare_port());
+    let mut connection = kafka::Connection::to(&address);
+    let handshake = SaslHandshakeRequest { mechanism: "SCRAM-SHA-256".into() };
+    assert_eq!(connection.call(1, &handshake).error_code, 0);
+    let first = SaslAuthenticateRequest { auth_bytes: b"n,,n=ann,r=nonce"[..].into() };
+    assert_eq!(connection.call(1, &first).error_code, 0);
+    connection.stream.shutdown(Shutdown::Write).unwrap();
+    connection.stream.read_to_end(&mut Vec::new()).unwrap();
+    let has_failed =
+        || server.text("client list --sort errors").contains("SASL_AUTHENTICATION_FAILED");
+    assert!(!has_failed());
+    assert!(log_in(&server, "ann", "wrong").await.is_none());
+    becomes("the refused login", true, async || has_failed()).await;
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::harness::request;
-use crate::link::site::{AUTHORIZER, OFTEN, Server, assert_names};
+use crate::link::site::{AUTHORIZER, OFTEN, Server, assert_names, becomes};
 
 async fn pair() -> (Server, Server) {
     let (source, target) = Server::pair(&AUTHORIZER).await;
@@ -105,12 +105,62 @@ async fn a_cluster_without_an_authorizer_mirrors_guarded_topics_only_on_request(
 async fn a_promotion_fences_its_source_and_a_refused_one_does_not() {
     let (source, target) = pair().await;
     let open = source.begin("open", "payments", "a").await;
+    source.ok("acl add --user app --operation write --topic-prefix pay");
     target.link("l", &source.address);
     target.refused("link promote l --topic payments --timeout 5", &["a transaction is open"]);
-    assert_eq!(source.acls(), [""; 0]);
+    assert_eq!(source.acls(), ["Allow app pay"]);
     drop(open);
     target.ok("link promote l --topic orders");
-    assert_eq!(source.acls(), ["Deny * orders"]);
+    assert_eq!(source.acls(), ["Allow app pay", "Deny * orders"]);
+    let lift = "acl remove --deny --principal User:* --operation write --topic orders";
+    assert_names(&source.run(lift, 2).1, &["fence", "--yes"]);
+    source.ok(&format!("{lift} --yes"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fence_does_not_count_where_only_super_users_can_have_written() {
+    let (source, target) = pair().await;
+    source.write("orders", "a").await;
+    target.link("l", &source.address);
+    for flags in ["", " --dry-run"] {
+        target.refused(
+            &format!("link promote l{flags}"),
+            &["orders", "super users", "--producers-stopped"],
+        );
+    }
+    assert_eq!(source.acls(), [""; 0]);
+    target.ok("link promote l --fence-source");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_opens_no_group_or_transactional_id_that_this_cluster_has_given_to_others() {
+    let (source, target) = pair().await;
+    source.commit("hr.report", "orders", 0).await;
+    source.commit("billing", "orders", 0).await;
+    source.ok("acl add --user bob --operation read --group *");
+    source.ok(
+        "acl add --user bob --operation write --transactional-id payroll --transactional-id shop",
+    );
+    target.ok("acl add --user hr --operation read --group-prefix hr.");
+    target.ok("acl add --user hr --operation write --transactional-id payroll");
+    assert_names(&link(&source, &target, "--topic * --group *"), &["hr.report, payroll"]);
+    assert_eq!(
+        target.acls(),
+        ["Allow bob billing", "Allow bob shop", "Allow hr hr.", "Allow hr payroll"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deny_comes_with_its_members_and_covers_a_broad_allow() {
+    let (source, target) = pair().await;
+    target.ok("topic create own");
+    source.ok("role create interns --member User:ian");
+    source.ok("acl add --principal User:* --operation read --topic-prefix ord");
+    source.ok("acl add --deny --principal Role:interns --operation read --topic *");
+    link(&source, &target, "--topic ord* --config role.sync.enable=true");
+    let copied = ["Allow * ord", "Deny Role:interns ord", "Deny Role:interns orders"];
+    becomes("the copies", copied.map(str::to_owned).to_vec(), async || target.acls()).await;
+    assert_eq!(target.ok("role list")[0]["members"], json!(["User:ian"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,3 +6,4 @@ mod links;
 mod losses;
 mod ports;
 mod records;
+mod verdicts;

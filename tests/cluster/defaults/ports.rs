@@ -47,6 +47,17 @@ async fn a_node_with_others_does_not_start_with_a_listener_that_bypasses_its_aut
     let mut second = stranger(&server);
     second.launch().await;
     second.node.kill();
+
+    // Only its stored metadata tells the first node that it is not alone.
+    server.node.set("super.users", "User:admin");
+    let mut check = kontiki();
+    check.args(["config", "check"]);
+    for key in ["node.id", "data.dir", "authorizer.class.name", "super.users"] {
+        check.args(["--set", &format!("{key}={}", server.node.setting(key))]);
+    }
+    let output = check.output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert_names(&String::from_utf8(output.stderr).unwrap(), &["has other nodes"]);
     server.node.kill();
 
     let mut check = kontiki();
@@ -66,8 +77,6 @@ async fn a_node_with_others_does_not_start_with_a_listener_that_bypasses_its_aut
         &["bypass every ACL", "securing-a-cluster"],
     );
 
-    // Only its stored metadata tells the first node that it is not alone.
-    server.node.set("super.users", "User:admin");
     server.node.start();
     let exit = server.node.exit().await;
     assert!(!exit.status.success());

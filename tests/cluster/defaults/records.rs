@@ -23,13 +23,14 @@ async fn write_old(server: &Broker, topic: &str, age_ms: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_confirms_a_loss_and_nothing_else() {
-    let server = Server::start().await;
+    let mut server = Server::start().await;
+    let port = server.admin_port;
     server.ok("topic create t");
     write_old(&server, "t", 3_600_000).await;
     server.commit("g", "t", 0).await;
     let http = |method, path: &str, configs| {
         let body = json!({ "configs": configs });
-        request(server.admin_port, method, path, (method == "PATCH").then_some(&body)).unwrap()
+        request(port, method, path, (method == "PATCH").then_some(&body)).unwrap()
     };
     let (of_topic, of_brokers) = (json!({"retention.ms": "30m"}), json!({"log.retention.ms": "7"}));
     let none = json!({});
@@ -52,6 +53,13 @@ async fn a_script_confirms_a_loss_and_nothing_else() {
     server.ok("topic delete unused");
     assert_names(&server.run("topic purge unused", 2).1, &["--yes"]);
     server.ok("topic purge unused --yes");
+    server.ok("topic create idle");
+    write_old(&server, "idle", 0).await;
+    // Its write rate has gone with the restart.
+    server.crash().await;
+    assert_names(&server.run("topic delete idle --permanent", 2).1, &["--yes"]);
+    assert_eq!(http("DELETE", "/v1/topics/idle?permanent=true", &none).status, 409);
+    server.ok("topic delete idle");
     assert_eq!(http("PATCH", "/v1/topics/t?force=true", &of_topic).status, 200);
     assert_eq!(server.config("t", "retention.ms").await, "1800000");
     server.ok("topic delete t --yes");

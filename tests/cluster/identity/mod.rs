@@ -2,7 +2,7 @@
 
 mod copies;
 mod damaged_metadata;
-mod refusing_proxy;
+pub(crate) mod refusing_proxy;
 mod stale_metadata;
 
 use std::fs;

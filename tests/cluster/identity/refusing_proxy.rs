@@ -6,7 +6,7 @@ use super::*;
 use crate::harness::Node;
 use crate::tools::run;
 
-async fn forward(listener: TcpListener, port: u16) {
+pub(crate) async fn forward(listener: TcpListener, port: u16) {
     while let Ok((mut inbound, _)) = listener.accept().await {
         tokio::spawn(async move {
             let mut outbound = TcpStream::connect(("127.0.0.1", port)).await?;

@@ -3,7 +3,7 @@
 
 mod bootstrap;
 mod controller_defaults;
-mod deployment;
+pub(crate) mod deployment;
 mod endpoints;
 mod health;
 mod older_metadata;

@@ -13,7 +13,7 @@ use super::*;
 use crate::nemesis::pick;
 
 /// A snapshot of a running node's disks.
-pub(super) struct Backup {
+pub(crate) struct Backup {
     node: NodeId,
     directory: PathBuf,
     metadata_log: database::Db,
@@ -31,13 +31,12 @@ impl Cluster {
 
     /// Saves a copy of a node's disks, which the next fault that rolls a disk back will restore.
     pub(crate) fn keep_backup(&self) {
-        let backup = self.back_up();
+        let backup = self.back_up(self.any_node());
         self.state.lock().backup = backup;
     }
 
-    /// Backs up the disks of a random node. Returns `None` if that node is not running, or has an offline log directory.
-    fn back_up(&self) -> Option<Backup> {
-        let node = self.any_node();
+    /// Backs up the disks of a node. Returns `None` if that node is not running, or has an offline log directory.
+    pub(crate) fn back_up(&self, node: NodeId) -> Option<Backup> {
         self.broker(node).filter(|broker| broker.logs().offline().is_empty())?;
         let directory = self.root.join(format!("backup-{}", random(Seeded::number)));
         copy_tree(&self.meta(node), &directory.join("meta"));
@@ -50,7 +49,8 @@ impl Cluster {
     /// Kills one node or all, rolls back or damages the disk of one, and restarts the nodes in random order.
     pub(crate) async fn spoil_disk(&self) {
         let backup = self.state.lock().backup.take();
-        let backup = backup.or_else(|| self.back_up()).expect("a healed cluster runs");
+        let backup =
+            backup.or_else(|| self.back_up(self.any_node())).expect("a healed cluster runs");
         let node = backup.node;
         pause_up_to(1500).await;
         if pick(&[true, true, false]) {
@@ -64,10 +64,7 @@ impl Cluster {
         self.host(node, |host| host.tape = None);
         match random(|random| random.below(4)) {
             0 => self.restore_logs(&backup),
-            1 => {
-                self.restore_logs(&backup);
-                self.restore_metadata(backup);
-            }
+            1 => self.restore(backup),
             _ => self.lose_file(node),
         }
         let mut down: Vec<NodeId> = self.plan.node_ids().collect();
@@ -76,6 +73,13 @@ impl Cluster {
             pause_up_to(pause).await;
             self.start(down.swap_remove(random(|random| random.below(down.len()))));
         }
+    }
+
+    /// Gives a stopped node the logs and the metadata of `backup`.
+    pub(crate) fn restore(&self, backup: Backup) {
+        self.host(backup.node, |host| host.tape = None);
+        self.restore_logs(&backup);
+        self.restore_metadata(backup);
     }
 
     fn restore_logs(&self, backup: &Backup) {

@@ -137,6 +137,14 @@ impl Broker {
         Ok(rules)
     }
 
+    /// See [`Source::check_writers`].
+    pub async fn check_source_writers(&self, link: &str, topics: &[String]) -> Result<(), Refusal> {
+        let view = self.links.view();
+        let source = self.links.running(&view, link)?.source.clone()?;
+        topics.iter().try_for_each(|it| mirror(&view, link, it).map(drop))?;
+        source.check_writers(topics).await
+    }
+
     /// Sends the request `question` to the source cluster of `link`. For an offset commit, `metadata` holds the
     /// metadata string of each offset.
     pub async fn ask_source(

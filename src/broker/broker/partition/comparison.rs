@@ -155,14 +155,14 @@ impl Partition {
             saved => Some(saved?),
         };
         if !self.predates_truncation() {
-            self.events.lost(Loss::Records {
+            self.events.lost(&[Loss::Records {
                 topic: partition.topic.to_string(),
                 partition: partition.partition,
                 node: self.me,
                 from: from.max(self.log.start_offset()),
                 to,
                 is_saved: saved.is_some(),
-            });
+            }]);
         }
         let Some(saved) = saved else {
             warn!(%partition, from, to, "no room to save the records that the leader lacks");

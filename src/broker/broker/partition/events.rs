@@ -27,7 +27,7 @@ pub trait PartitionEvents: Send + Sync {
     /// The partition has no leader, or a contested one: report its log position to the controller.
     fn comparison_wanted(&self, _partition: TopicIdPartition) {}
     /// The replica gives up records that may have been acknowledged.
-    fn lost(&self, _loss: crate::metadata::losses::Loss) {}
+    fn lost(&self, _losses: &[crate::metadata::losses::Loss]) {}
 
     /// The high watermark moved. Repeated every few seconds while it keeps moving.
     fn written(&self, _partition: TopicIdPartition) {}

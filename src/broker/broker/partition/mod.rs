@@ -74,8 +74,6 @@ pub struct Partition {
     mirror: ArcSwapOption<MirrorRole>,
     /// The counters of its topic, from its first traffic on.
     pub(super) traffic: OnceLock<Arc<Traffic>>,
-    /// The latest offsets that were found to hold only markers and aborted batches.
-    without_data: parking_lot::Mutex<std::ops::Range<crate::types::Offset>>,
     /// Set before the log has a tier.
     pub(super) tier: OnceLock<Arc<super::tier::Replica>>,
     /// Follows the role, for readers that take no lock. It is reset before a former leader's log is cut.
@@ -115,9 +113,9 @@ impl Partition {
             log.high_watermark_checkpoint().min(log.end_offset()).max(log.start_offset());
         let replica = Replica::new(me, id, high_watermark, Settings { topic, timing });
         let state = StateLock::new(State::new(replica));
-        let (ticking, mirror, traffic, without_data, tier, is_closed) = Default::default();
+        let (ticking, mirror, traffic, tier, is_closed) = Default::default();
         let led_epoch = AtomicI32::new(LeaderEpoch::NONE.0);
-        Arc::new(Self { id, me, log, events, ticking, state, mirror, traffic, without_data, tier, led_epoch, is_closed })
+        Arc::new(Self { id, me, log, events, ticking, state, mirror, traffic, tier, led_epoch, is_closed })
     }
 
     pub fn id(&self) -> TopicIdPartition {

@@ -6,11 +6,8 @@ use super::Partition;
 use super::fetch::unreadable;
 use crate::broker::tier::Waiting;
 use crate::protocol::native::{OffsetQuery, PartitionError};
-use crate::record::{BatchHeader, HEADER_SIZE};
+use crate::storage::SKIPPED_MAX;
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
-
-/// The most markers and aborted batches that one search skips.
-const HEADERS_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(in crate::broker) struct Unread {
@@ -51,7 +48,7 @@ impl Partition {
         let (start, stable) =
             (self.log.first_offset(), self.log.last_stable_offset(high_watermark));
         // A group that stopped before a transaction's marker has lost nothing when the marker is deleted.
-        let skipped = self.without_data.lock().clone();
+        let skipped = if offset < start { self.log.skipped_offsets() } else { 0..0 };
         let offset = if skipped.contains(&offset) { skipped.end } else { offset };
         let from = offset.max(start);
         let row = self.log.tier().map(|it| it.row);
@@ -62,14 +59,6 @@ impl Partition {
             }
             _ => self.first_local_batch(from..stable)?,
         };
-        if first.is_none() && offset >= start && from < stable {
-            let mut known = self.without_data.lock();
-            *known = if (known.start..=known.end).contains(&from) || known.end == stable {
-                known.start.min(from)..stable
-            } else {
-                from..stable
-            };
-        }
         let is_blocked = first.is_none() && from.max(stable) < high_watermark;
         if is_blocked {
             first = self.first_local_batch(from.max(stable)..high_watermark)?;
@@ -99,24 +88,10 @@ impl Partition {
         mut offsets: Range<Offset>,
     ) -> Result<Option<FirstBatch>, PartitionError> {
         let mut latest_ms = None;
-        for _ in 0..HEADERS_MAX {
-            let (mut slice, aborted) = self
-                .log
-                .read_committed(offsets.start, offsets.end, 0, true)
-                .map_err(|it| unreadable(&it))?;
-            if slice.is_empty() {
-                return Ok(None);
-            }
-            let mut bytes = [0; HEADER_SIZE];
-            slice.size = HEADER_SIZE;
-            slice.read_exact(&mut bytes).map_err(|it| unreadable(&it))?;
-            let Ok(header) = BatchHeader::parse(&bytes) else { break };
-            let is_aborted = header.is_transactional()
-                && aborted.iter().any(|it| {
-                    it.producer_id == header.producer_id
-                        && (it.first_offset..=it.last_offset).contains(&header.base_offset)
-                });
-            if !header.is_control() && !is_aborted && header.record_count > 0 {
+        for _ in 0..SKIPPED_MAX {
+            let next = self.log.next_header(offsets.clone()).map_err(|it| unreadable(&it))?;
+            let Some((header, has_records)) = next else { return Ok(None) };
+            if has_records {
                 // Compaction may have removed all records of this batch that follow the offset.
                 let is_unsure = header.base_offset < offsets.start
                     && header.record_count <= header.last_offset_delta;

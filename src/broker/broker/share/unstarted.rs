@@ -1,4 +1,4 @@
-//! Where a share group will start in the partitions that it has never fetched, so that their records count as lag.
+//! Where a group will start in the partitions in which it has no offset, so that their records count as lag.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ impl Broker {
         }
     }
 
-    /// Gives each partition that a share group has never fetched the offset at which a first fetch would start. A
+    /// Gives each partition in which a group has no offset the one at which a first fetch would start. A
     /// partition stays unstarted if its leader does not answer or is in `silent`, or if the call is cancelled first.
     pub async fn locate_starts(&self, all: &mut [Positions], silent: &mut BTreeSet<NodeId>) {
         let mut questions = Vec::new();

@@ -216,6 +216,25 @@ mod tests {
     }
 
     #[test]
+    fn topics_that_are_each_written_once_count_together() {
+        let (mut history, mut last) = (History::default(), None);
+        let stored = || Stored {
+            size: 100,
+            replicas: 1,
+            retention: FOREVER,
+            segment: FOREVER,
+            is_compacted: false,
+        };
+        for minute in 0..30_u8 {
+            let (topics, used) =
+                ((0..minute).map(|it| (Uuid([it + 1; 16]), stored())), 100 * u64::from(minute));
+            last = history.add(i64::from(minute) * MINUTE, used, 10_000 - used, &topics.collect());
+        }
+        let minutes = last.and_then(|it| it.full_in_ms).map(|it| (it / MINUTE as f64).round());
+        assert_eq!(minutes, Some(71.0));
+    }
+
+    #[test]
     fn growth_that_has_stopped_is_not_extrapolated() {
         let burst = minutes(FOREVER, false, 40, |it| (if it < 20 { 0 } else { 9000 }, 0));
         assert_eq!(burst[25..], [None; 15]);

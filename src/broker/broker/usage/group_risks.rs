@@ -197,8 +197,8 @@ impl Broker {
                     continue;
                 };
                 let lost = it.offsets.iter().filter_map(|&(partition, offset)| {
-                    let advance =
-                        later.get(&partition).map_or(0, |it| it.saturating_sub(offset).max(0));
+                    // Without an offset, the position was the log start, which has moved since.
+                    let advance = later.get(&partition)?.saturating_sub(offset).max(0);
                     Some((backlogs.at(it, (partition, offset))?.1.lost - advance).max(0))
                 });
                 backlog.lost = lost.sum();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::acl_scope::{AclScope, prefix_of};
+use super::acl_scope::{AclScope, overlap, prefix_of};
 use super::{Note, Plan, Subject, listed};
 use crate::link::source::{SourceAcls, is_fence};
 use crate::metadata::link::{LinkOptions, LinkedAcl, LinkedRole};
@@ -64,12 +64,9 @@ fn restricts(deny: &AclBinding, allow: &AclBinding) -> bool {
     let is_denied =
         [AclOperation::All, AclOperation::Describe, AclOperation::DescribeConfigs, allow.operation]
             .contains(&deny.operation);
-    let overlaps =
-        |a: &AclBinding, b: &AclBinding| a.applies_to(prefix_of(b).unwrap_or(&b.resource_name));
     allow.permission == AclPermission::Allow
-        && deny.resource_type == allow.resource_type
         && (is_denied || allow.operation == AclOperation::All)
-        && (overlaps(deny, allow) || overlaps(allow, deny))
+        && overlap(deny, allow)
 }
 
 fn described(acl: &AclBinding) -> String {
@@ -106,7 +103,8 @@ impl LeftOut {
             not_copied(self.unknown, " with a resource type or operation that Kafka does not have"),
             listed(self.narrowed).map(|acls| format!(
                 "narrowed to the topics, groups and transactional ids that the link finds by name: {acls}; to copy \
-                 them whole, select all that they cover, as with --topic '*' --group '*'"
+                 them whole, select all that they cover, as with --topic '*' --group '*', and keep this cluster's own \
+                 names apart from them"
             )),
             listed(self.differing).map(|acls| {
                 format!("the ACLs of cut-over topics and their users belong to this cluster: {acls}")
@@ -147,7 +145,8 @@ impl Plan<'_> {
         let mut copies =
             marks.keys().filter(|it| it.0 == self.name).map(|it| it.1).gather::<BTreeSet<_>>();
         let known = BTreeSet::from_iter(of_source.known);
-        let scope = AclScope::of(self, &known, groups.as_deref().unwrap_or_default(), is_preview);
+        let scope =
+            AclScope::of(self, &known, groups.as_deref().unwrap_or_default(), &copies, is_preview);
         let mut left = LeftOut { unknown: of_source.unknown, ..LeftOut::default() };
         let mut wanted = BTreeSet::new();
         for acl in &known {
@@ -223,6 +222,12 @@ impl Plan<'_> {
             }
         }
         notes.extend(self.own_roles(roles));
+        notes.extend(listed(&scope.taken).map(|names| {
+            Subject::Link.remark(format!(
+                "no ACL is copied for these groups and transactional ids, because this cluster gives them to other \
+                 users: {names}; rename one side, or add the ACLs with `kontiki acl add`"
+            ))
+        }));
         left.report(&unmatched, is_preview, notes);
         changes
     }

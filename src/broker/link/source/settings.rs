@@ -244,6 +244,27 @@ impl Source {
         results.iter().try_for_each(|it| fence_result(it.error_code, verb))
     }
 
+    /// Fails if no ACL lets anybody write to one of `topics`, which have records. Its producers may then be super users,
+    /// and no fence stops those.
+    pub async fn check_writers(&self, topics: &[String]) -> Result<()> {
+        self.check_fence("add").await?;
+        let mut acls = self.acls(&self.layout(Some(&[])).await?).await?.known;
+        acls.retain(|it| {
+            (it.resource_type, it.permission) == (ResourceType::Topic, AclPermission::Allow)
+                && matches!(it.operation, AclOperation::Write | AclOperation::All)
+        });
+        let Some(topic) = topics.iter().find(|topic| !acls.iter().any(|it| it.applies_to(topic)))
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "no ACL at the source allows writes to {topic}, so its producers may be super users, whom no fence stops; \
+             stop them and pass --producers-stopped, or pass --fence-source if they are not (HTTP: \
+             producers_stopped, fence_source)"
+        );
+        Err(Refusal::new(ErrorCode::PolicyViolation, message))
+    }
+
     /// Returns the size in bytes of each source topic, counting only the leader replicas.
     pub async fn sizes(&self, layout: &Layout) -> Result<BTreeMap<String, u64>> {
         let describe = |address| self.ask(address, |_| DescribeLogDirsRequest::default());

@@ -1,5 +1,6 @@
 //! A copy of the committed offsets of a shard, from which lag is computed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::GroupShard;
@@ -15,16 +16,16 @@ pub struct Positions {
     /// Pairs of partition number and position: the committed offset or, for a share group, the start offset plus the
     /// finished records after it.
     pub offsets: Vec<(i32, Offset)>,
-    /// For a share group, the partitions that have no start offset yet. Only their leaders know where the group will
-    /// start.
+    /// The partitions that the group reads, and in which it has no offset yet. Only their leaders know where it starts.
     pub unstarted: Vec<(i32, Unstarted)>,
 }
 
-/// Where a share group will start in a partition that has no start offset.
+/// Where a group will start in a partition in which it has no offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unstarted {
     /// The share group will start at the offset that `share.auto.offset.reset` selects.
     AtReset,
+    /// Also for a consumer group, whose clients do not tell where they start.
     AtFirstRecord,
 }
 
@@ -63,6 +64,15 @@ impl GroupShard {
         self.positions_in(image, |_| true)
     }
 
+    /// The topic, partition and offset of each of the commits of `group`.
+    pub fn commits_of(&self, group: &str) -> Vec<(String, i32, Offset)> {
+        let topics = self.offsets.of(group).into_iter().flatten();
+        let all = topics.flat_map(|(topic, stored)| {
+            stored.partitions.iter().map(|(number, it)| (topic.to_string(), *number, it.offset))
+        });
+        all.filter(|it| it.2 >= 0).collect()
+    }
+
     /// Like [`GroupShard::positions`], but only for the topics that `is_wanted` accepts.
     pub fn positions_in(
         &self,
@@ -78,12 +88,30 @@ impl GroupShard {
                 let offsets: Vec<_> = offsets.filter(|(_, offset)| *offset >= 0).collect();
                 let is_current = stored.topic_id.is_zero() || stored.topic_id == topic_id;
                 if is_current && !offsets.is_empty() {
+                    let unstarted = self.uncommitted(image, group, topic, &offsets);
                     let (group, topic) = (group.clone(), topic.clone());
-                    all.push(Positions { group, topic, topic_id, offsets, unstarted: Vec::new() });
+                    all.push(Positions { group, topic, topic_id, offsets, unstarted });
                 }
             }
         }
         all
+    }
+
+    /// The partitions of `topic` that are not in `offsets`, if members of `group` read it.
+    fn uncommitted(
+        &self,
+        image: &MetadataImage,
+        group: &str,
+        topic: &str,
+        offsets: &[(i32, Offset)],
+    ) -> Vec<(i32, Unstarted)> {
+        let count = image.topic(topic).map_or(0, |it| it.partitions.len());
+        if offsets.len() >= count || !self.has_readers(group, topic) {
+            return Vec::new();
+        }
+        let known = BTreeSet::from_iter(offsets.iter().map(|it| it.0));
+        let others = (0..).take(count).filter(|it| !known.contains(it));
+        others.map(|it| (it, Unstarted::AtFirstRecord)).collect()
     }
 }
 

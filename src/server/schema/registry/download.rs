@@ -44,7 +44,7 @@ struct Reference {
     version: i32,
 }
 
-pub(super) fn id_path(id: SchemaId) -> String {
+pub(in crate::schema) fn id_path(id: SchemaId) -> String {
     match id {
         SchemaId::Number(number) => format!("/schemas/ids/{number}"),
         SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),

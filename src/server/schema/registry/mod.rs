@@ -20,8 +20,8 @@ use tokio::sync::oneshot;
 
 pub(super) use self::cache::Asker;
 use self::cache::{Cache, Outcome};
-pub(super) use self::download::Downloaded;
-use self::download::{download, id_path, subject_path};
+pub(super) use self::download::{Downloaded, id_path};
+use self::download::{download, subject_path};
 pub use self::rest::RestReader;
 pub use self::selector::Selector;
 pub use self::settings::RegistrySettings;

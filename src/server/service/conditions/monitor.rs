@@ -187,8 +187,10 @@ impl Monitor {
         self: &Arc<Self>,
         node: NodeId,
     ) -> Result<(Vec<Observation>, Vec<Finding>), String> {
-        let (mut found, findings) = join(self.ask_nodes(), self.findings()).await;
+        let (mut found, probed, findings) =
+            join3(self.ask_nodes(), self.probe_peers(), self.findings()).await;
         let findings = findings?;
+        found.extend(probed);
         // Stopping a full broker takes no space away.
         if found.iter().any(|it| it.kind.is(&kinds::DISK_FULL) && it.nodes == [node]) {
             found.retain(|it| !it.kind.is(&kinds::DISK_FULL));

@@ -102,10 +102,12 @@ async fn probe(
                 ProbeOutcome::Refused => "connection refused".to_owned(),
                 ProbeOutcome::Unknown(cause) => cause,
             };
-            return Some(unanswered(format!(
+            let mut found = unanswered(format!(
                 "broker {other} answers broker {own} only on connections that are already open: {cause}; \
                  check its firewall and credentials before you restart a node"
-            )));
+            ));
+            found.kind.blocks_stop = true;
+            return Some(found);
         }
         Ok((reply, _)) => format!("node {} answers there", reply.node_id),
         Err(net::Error::Refused { refused, .. }) => refused.to_string(),
@@ -172,6 +174,7 @@ mod tests {
         let peers = Peers::in_dialect(std::sync::Arc::new(Path(usize::MAX)), Limits::DEFAULT);
         let (address, closed) = ("127.0.0.1:1".parse().unwrap(), async { ProbeOutcome::Refused });
         let found = probe([&peers, &peers], closed, NodeId(1), NodeId(2), &address).await;
+        assert!(found.as_ref().is_some_and(|it| it.kind.blocks_stop));
         assert_unanswered(found, "already open");
     }
 

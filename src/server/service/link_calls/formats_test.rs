@@ -29,6 +29,7 @@ fn the_calls_and_their_replies_match_their_golden_bytes() {
         .with::<layouts::AddedStatus>("AddedStatus")
         .with_bytes_of::<InspectSource>("InspectSourceV2")
         .with_bytes_of::<AskSource>("AskSourceV2")
+        .with::<super::CheckWriters>("CheckWriters")
         .with::<ReadWriteRules>("ReadWriteRules")
         .with::<WriteRules>("WriteRules")
         .with::<CheckTruncation>("CheckTruncation")

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-pub use self::source::{AskSource, ReadWriteRules};
+pub use self::source::{AskSource, CheckWriters, ReadWriteRules};
 use super::AclOperation::{Alter, Describe};
 use super::envelope::{ClientCall, Query};
 use super::{BrokerService, RequestContext, Resource, Service};

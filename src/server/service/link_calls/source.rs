@@ -142,3 +142,29 @@ impl ClientCall for ReadWriteRules {
         service.broker.source_write_rules(&self.link, &self.topics).await
     }
 }
+
+/// A call that fails if a fence would not stop the producers of one of the given mirrored topics at the link's source.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CheckWriters {
+    pub link: String,
+    /// Topics that may have records.
+    pub topics: Vec<String>,
+}
+
+impl Message for CheckWriters {
+    // It stores nothing, so it need not wait until an upgrade is finalized.
+    const SCHEMA: Schema = Schema { name: "CheckWriters", number: 235, version: 1, level: 8 };
+}
+
+impl ClientCall for CheckWriters {
+    type Reply = ();
+
+    fn access(&self) -> Access {
+        Access::Cluster(Alter)
+    }
+
+    async fn serve(self, service: &BrokerService, _: &RequestContext) -> Result<(), Refusal> {
+        service.broker.check_knows_links()?;
+        service.broker.check_source_writers(&self.link, &self.topics).await
+    }
+}

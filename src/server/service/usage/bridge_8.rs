@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
-use crate::coordinator::group::positions::{Positions, lag_behind};
+use crate::coordinator::group::positions::{Positions, known_lag};
 use crate::protocol::envelope::{Message, Schema};
 use crate::service::AclOperation::Describe;
 use crate::service::content_calls::GroupReport;
@@ -88,7 +88,7 @@ impl ClientCall for MeasureShareLag {
         let lags = topics.iter().map(|it| {
             let lags = it.offsets.iter().filter_map(|&(partition, offset)| {
                 let end = ends.get(&id(it.topic_id, partition))?;
-                Some((partition, lag_behind(*end, offset)))
+                Some((partition, known_lag(*end, offset)?))
             });
             (it.topic.to_string(), lags.gather())
         });

@@ -45,7 +45,7 @@ impl FileKind {
             _ if name == "leader-epoch-checkpoint" => Self::LeaderEpochs,
             _ if name.ends_with("-offset-checkpoint") => Self::Offsets,
             _ if name == "partition.metadata" => Self::TopicId,
-            _ if name == "meta.properties" || name == ".kafka_cleanshutdown" => Self::Text,
+            _ if name == "meta.properties" || name == ".kafka_cleanshutdown" || name == super::super::log::SKIPPED => Self::Text,
             _ => return None,
         })
     }

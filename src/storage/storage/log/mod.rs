@@ -19,6 +19,7 @@ mod entry;
 mod flush;
 mod follower_start;
 mod journaling;
+mod markers;
 mod mirrored;
 mod open;
 mod prepare;
@@ -73,6 +74,9 @@ use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicPartitio
 use damage::Health;
 use entry::{EntryState, snapshot_crc};
 use flush::FlushState;
+
+pub(super) use self::markers::SKIPPED;
+pub use self::markers::SKIPPED_MAX;
 
 pub(super) const EPOCHS: &str = "leader-epoch-checkpoint";
 pub(super) const PARTITION_METADATA: &str = "partition.metadata";

@@ -83,33 +83,41 @@ impl PartitionLog {
         wanted: &Wanted,
         beside: impl Fn(&[Arc<Segment>], &Slice) -> Result<T, ReadError>,
     ) -> Result<(Slice, T), ReadError> {
+        self.with_segments(|segments| self.read_in(segments, wanted, &beside))
+    }
+
+    /// As [`PartitionLog::read_segments`], but takes no lock and marks no damage if it fails.
+    pub(super) fn read_in<T: Default>(
+        &self,
+        segments: &[Arc<Segment>],
+        wanted: &Wanted,
+        beside: impl Fn(&[Arc<Segment>], &Slice) -> Result<T, ReadError>,
+    ) -> Result<(Slice, T), ReadError> {
         let is_right = |header: &BatchHeader| {
             let epoch = self.epochs.lock().epoch_of(header.base_offset);
             epoch.is_none_or(|epoch| epoch == header.leader_epoch)
         };
-        self.with_segments(|segments| {
-            let (start, end, from) = (self.start_offset(), self.end_offset(), wanted.from);
-            if !(start..=end).contains(&from) {
-                return Err(ReadError::OutOfRange { requested: from, start, end });
+        let (start, end, from) = (self.start_offset(), self.end_offset(), wanted.from);
+        if !(start..=end).contains(&from) {
+            return Err(ReadError::OutOfRange { requested: from, start, end });
+        }
+        let upper = wanted.upper.min(end);
+        if from >= upper || (wanted.size_max == 0 && !wanted.at_least_one) {
+            return Ok((Slice::empty(from), T::default()));
+        }
+        self.keep_warm();
+        let wanted = Wanted { upper, ..*wanted };
+        let first = segments.partition_point(|segment| segment.base_offset <= from);
+        for index in first.saturating_sub(1)..segments.len() {
+            // Compaction may leave a gap at the end of a segment: then the next one goes on.
+            if let Some(slice) = segments[index].slice(&wanted, &is_right)? {
+                // The housekeeper may have taken the log off its list before the file was opened.
+                self.keep_warm();
+                let beside = beside(&segments[index..], &slice)?;
+                return Ok((slice, beside));
             }
-            let upper = wanted.upper.min(end);
-            if from >= upper || (wanted.size_max == 0 && !wanted.at_least_one) {
-                return Ok((Slice::empty(from), T::default()));
-            }
-            self.keep_warm();
-            let wanted = Wanted { upper, ..*wanted };
-            let first = segments.partition_point(|segment| segment.base_offset <= from);
-            for index in first.saturating_sub(1)..segments.len() {
-                // Compaction may leave a gap at the end of a segment: then the next one goes on.
-                if let Some(slice) = segments[index].slice(&wanted, &is_right)? {
-                    // The housekeeper may have taken the log off its list before the file was opened.
-                    self.keep_warm();
-                    let beside = beside(&segments[index..], &slice)?;
-                    return Ok((slice, beside));
-                }
-            }
-            Ok((Slice::empty(from), T::default()))
-        })
+        }
+        Ok((Slice::empty(from), T::default()))
     }
 
     /// The first record at or after `timestamp_ms`, if it is below `upper`.

@@ -26,7 +26,7 @@ use super::super::ownership::{self, Contents};
 use super::super::segment::Segment;
 use super::super::{Error, Result};
 use super::flush::FlushState;
-use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
+use super::{EPOCHS, PARTITION_METADATA, PartitionLog, SKIPPED};
 use crate::types::Offset;
 use crate::types::gather::Gather;
 use crate::types::time::{now, wall_ms};
@@ -305,7 +305,7 @@ impl PartitionLog {
                 copies.complete(&of.path, segment)?;
             }
             let snapshots = writer.snapshots.iter().map(|&offset| self.snapshot_path(offset));
-            let others = [EPOCHS, PARTITION_METADATA].map(|name| old.join(name));
+            let others = [EPOCHS, PARTITION_METADATA, SKIPPED].map(|name| old.join(name));
             snapshots.chain(others).try_for_each(|path| copy_file(&path, &of.path))?;
             let mark = of.path.join(MOVE_MARK);
             fs::create(&mark)?;

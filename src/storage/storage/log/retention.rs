@@ -40,6 +40,7 @@ impl PartitionLog {
         if let Some(end) = passed {
             self.sync_snapshot(end).map_err(|error| self.on_write_failed(error))?;
         }
+        self.keep_skipped_offsets(start);
         self.start_offset.fetch_max(start, Ordering::AcqRel);
         self.epochs.lock().truncate_from_start(start);
         self.on_start_moved();
