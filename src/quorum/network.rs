@@ -344,6 +344,7 @@ impl RaftService {
                 let log_ids = request.entries.iter().map(|entry| entry.log_id);
                 let log_ids = log_ids.chain(request.prev_log_id).chain(request.leader_commit);
                 self.gate.admit_log_ids(&self.raft, request.vote, log_ids)?;
+                self.gate.on_announced(request.leader_commit);
                 let proof = AppendProof::of(&request);
                 let received = time::now();
                 let result = self.raft.append_entries(request).await;

@@ -43,7 +43,7 @@ pub(crate) struct Truth {
     /// How far a client has asked to delete records.
     trimmed: BTreeMap<TopicIdPartition, Offset>,
     checks: u64,
-    /// True once these invariants are checked for the last time.
+    /// True once these invariants are checked for the last time. Clients may still get answers.
     has_ended: bool,
 }
 
@@ -114,6 +114,9 @@ impl Truth {
 
     /// A producer was told that its record counts (10).
     pub(crate) fn acknowledge(&mut self, id: TopicIdPartition, at: Offset, written: Written) {
+        if self.has_ended {
+            return;
+        }
         let committed = self.committed.get(&id).and_then(|all| all.get(index(at)));
         assert_eq!(
             committed.map(|(_, written)| *written),
@@ -125,7 +128,7 @@ impl Truth {
 
     /// "Latest" was asked of the present leader and answered (12).
     pub(crate) fn answer_latest(&mut self, id: TopicIdPartition, epoch: LeaderEpoch, at: Offset) {
-        if self.latest.partition(id).is_none_or(|state| state.leader_epoch != epoch) {
+        if self.has_ended || self.latest.partition(id).is_none_or(|state| state.leader_epoch != epoch) {
             return;
         }
         let largest = self.latest_offsets.entry(id).or_insert(at);
@@ -151,6 +154,9 @@ impl Truth {
         from: Offset,
         found: &[(LeaderEpoch, Written)],
     ) {
+        if self.has_ended {
+            return;
+        }
         let committed = self.committed.get(&id).map_or(&[][..], |all| all);
         let expected = committed.get(index(from)..index(from) + found.len());
         assert_eq!(expected, Some(found), "a consumer reads something else at {from} (INV-12)");

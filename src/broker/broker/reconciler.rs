@@ -562,8 +562,8 @@ impl Reconciler {
                 removals.push(Removal::Delete(log));
             } else {
                 let (from, to, name) = (log.start_offset(), log.end_offset(), log.name());
-                // A topic that the metadata still has, or that this node knew, was moved or deleted on purpose.
-                let is_forgotten = image.topic_by_id(id.topic_id).is_none() && (self.is_rewound || !is_held(&before, &id));
+                // Without its history, a topic that was purged cannot be told from one that the quorum has lost.
+                let is_forgotten = self.is_rewound || image.topic_by_id(id.topic_id).is_none();
                 if from < to && is_forgotten && !replaced.contains(&id.topic_id) && crate::metadata::deleted::hidden_id(&name.topic).is_none() {
                     let (topic, partition) = (name.topic.to_string(), name.partition);
                     losses.push(crate::metadata::losses::Loss::Records { topic, partition, node: me, from, to, is_saved: true });

@@ -80,6 +80,9 @@ pub(crate) struct Gate {
     state: watch::Sender<State>,
     /// The index of the last committed entry that each member's disk is known to have stored.
     stored: Mutex<BTreeMap<RaftNodeId, MetadataIndex>>,
+    /// The newest entry that a leader has called committed, whether or not this node has it. A candidate without it
+    /// could win only through a voter that has lost entries.
+    announced: Mutex<Option<Position>>,
 }
 
 /// What a successful AppendEntries request proves: up to which committed index its sender and receiver store the log,
@@ -110,7 +113,11 @@ impl Gate {
     /// Creates the gate that admits this node to Raft. It admits at once a node with a new metadata directory
     /// (`is_new_disk`), which cannot have lost votes or entries and had no earlier process.
     pub(crate) fn new(is_new_disk: bool) -> Self {
-        let gate = Self { state: watch::Sender::default(), stored: Mutex::default() };
+        let gate = Self {
+            state: watch::Sender::default(),
+            stored: Mutex::default(),
+            announced: Mutex::default(),
+        };
         if is_new_disk {
             gate.confirm();
         } else {
@@ -169,9 +176,14 @@ impl Gate {
     /// Returns true if this node may vote for a candidate whose last log entry is `last`. The
     /// candidate may be this node.
     pub(crate) fn supports(&self, last: Option<impl Into<Position>>) -> bool {
+        let last = last.map(Into::into);
+        let is_complete = last >= *self.announced.lock();
         let state = self.state.borrow();
-        let reaches_floor = state.votes && last.map(Into::into) >= state.vote_floor;
-        state.follows && !state.has_diverged && (state.has_caught_up || reaches_floor)
+        let reaches_floor = state.votes && last >= state.vote_floor;
+        is_complete
+            && state.follows
+            && !state.has_diverged
+            && (state.has_caught_up || reaches_floor)
     }
 
     /// Returns true if this node, whose last log entry is `last`, may ask for votes.
@@ -208,6 +220,12 @@ impl Gate {
         Err(self.refusal())
     }
 
+    /// Records the commit in an AppendEntries request, before Raft learns of it.
+    pub(crate) fn on_announced(&self, committed: Option<impl Into<Position>>) {
+        let mut announced = self.announced.lock();
+        *announced = committed.map(Into::into).max(*announced);
+    }
+
     /// Records what follows from an AppendEntries request that this node accepted: how far the leader stores the log,
     /// and whether this node has caught up.
     pub(crate) fn on_appended(&self, proof: AppendProof) {
@@ -241,4 +259,19 @@ impl Gate {
 fn contradicts(entry: Position, committed: Position) -> bool {
     (entry.index <= committed.index && entry.term > committed.term)
         || (entry.index >= committed.index && entry.term < committed.term)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_candidate_is_supported_that_lacks_a_commit_which_a_leader_has_announced() {
+        let (gate, at) = (Gate::new(true), |term, index| Some(Position { term, index }));
+        assert!(gate.supports(at(3, 30)));
+        gate.on_announced(at(4, 33));
+        gate.on_announced(at(3, 30));
+        let candidates = [at(3, 30), at(4, 32), at(4, 33), at(20, 31)];
+        assert_eq!(candidates.map(|it| gate.supports(it)), [false, false, true, true]);
+    }
 }

@@ -101,7 +101,7 @@ async fn a_deleted_marker_is_no_lost_record_for_another_leader_or_after_a_restar
     node.ok("topic config t --set retention.ms=1 --yes");
     let lost = async |cluster: &Cluster| {
         let mut lost = Vec::new();
-        for group in ["done", "late"] {
+        for group in ["late", "done"] {
             let is_deleted = |it: &Value| it["backlog"]["has_unread"] == false;
             lost.push(
                 wait_for(cluster, &format!("group describe {group}"), is_deleted).await["backlog"]
@@ -111,15 +111,15 @@ async fn a_deleted_marker_is_no_lost_record_for_another_leader_or_after_a_restar
         }
         lost
     };
-    becomes("the expiry", 2, async || node.read("t").await.start).await;
+    assert_eq!(lost(&cluster).await, [2, 0]);
     cluster.kill(3);
     cluster.other_leader("t", 0, &[3]).await;
-    assert_eq!(lost(&cluster).await, [0, 2]);
+    assert_eq!(lost(&cluster).await, [2, 0]);
     cluster.kill(1);
     cluster.kill(2);
     cluster.ids().into_iter().for_each(|id| cluster.launch(id));
     cluster.ready().await;
-    assert_eq!(lost(&cluster).await, [0, 2]);
+    assert_eq!(lost(&cluster).await, [2, 0]);
     cluster.finish();
 }
 
