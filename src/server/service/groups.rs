@@ -10,9 +10,9 @@ use serde_json::json;
 use super::AclOperation::{self, Delete, Describe, Read};
 use super::{BrokerService, RequestContext, Resource};
 use crate::broker::{Pending, Shards};
-use crate::controller::Refusal;
 use crate::controller::envelope::Request;
 use crate::controller::former_offsets::NoteFormerOffsets;
+use crate::controller::{ControllerCall, Refusal};
 use crate::coordinator::Changes;
 use crate::coordinator::group::consumer::RegexScope;
 use crate::coordinator::group::{Caller, GroupShard, Late};
@@ -250,12 +250,10 @@ impl BrokerService {
         if former.offsets.is_empty() {
             return;
         }
-        let (service, context, note) =
-            (self.service.clone(), context.clone(), NoteFormerOffsets(former));
+        let (node, note) = (self.service.node.clone(), NoteFormerOffsets(former));
+        let call = ControllerCall::new(context.principal().as_str(), note.to_request());
         tasks::spawn(tasks::boxed(async move {
-            if let Err(refusal) =
-                service.submit(&context, note.to_request(), Duration::from_secs(30)).await
-            {
+            if let Err(refusal) = node.forward(call, Duration::from_secs(30)).await {
                 let undo = note.0.undo_command();
                 warn!(%refusal, ?undo, "the history lacks the offsets of a deleted group");
             }
