@@ -219,7 +219,7 @@ fn quotas_users_and_removed_acls_get_the_same_verdict_on_every_route() {
             console_query: "force=true",
             file: prune("acls", &[OWN_ACLS, OWN_CLUSTER_ACL]),
             is_made: "! has Deny acl list",
-            stopped: &[Apply],
+            stopped: &[Command, Http, Apply],
         },
         Case {
             finding: "your own user, User:ci, loses Alter on the cluster",

@@ -134,8 +134,8 @@ async fn a_terminal_is_asked_before_an_internal_topic_loses_its_records() {
         text
     };
     on_terminal("group reset-offsets g --topic t --to earliest", "no", 0, false);
-    let change = "topic config --yes __consumer_offsets --set cleanup.policy=delete";
-    let delete = "topic delete --yes __consumer_offsets";
+    let change = "topic config __consumer_offsets --set cleanup.policy=delete";
+    let delete = "topic delete __consumer_offsets";
     for line in [change, delete] {
         assert!(on_terminal(line, "no", 1, true).contains("nothing was"));
         let dry_run = on_terminal(&format!("{line} --dry-run"), "no", 0, false);
