@@ -7,7 +7,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::moves::without;
 use super::{ClusterService, Result};
 use crate::client::Admin;
 use crate::controller::{OperationReply, OperationRequest};
@@ -167,10 +166,9 @@ async fn bytes_left(
     Some(left)
 }
 
-/// Target replicas that are not in sync yet.
 fn waits_for(partition: &PartitionView) -> Vec<NodeId> {
-    let stays = without(&partition.replicas, &partition.removing);
-    without(&stays, &partition.isr)
+    let PartitionView { replicas, adding, removing, isr, .. } = partition;
+    crate::controller::awaited_replicas(replicas, adding, removing, isr)
 }
 
 #[cfg(test)]

@@ -21,10 +21,10 @@ const FREE_MIN: u64 = 4 * SIZE;
 const INODES_MIN: u64 = 16;
 const RETRY: Duration = Duration::from_secs(30);
 
-/// Bytes that this process may still use.
+/// Bytes that this process may still use. A file system that reports no size has room for anything.
 pub(super) fn free(directory: &Path) -> io::Result<u64> {
     let space = statvfs(directory)?;
-    Ok(space.f_bavail.saturating_mul(space.f_frsize))
+    Ok(if space.f_blocks == 0 { u64::MAX } else { space.f_bavail.saturating_mul(space.f_frsize) })
 }
 
 /// Whether a start may fail to create its files, whatever their size.
@@ -89,6 +89,12 @@ fn make(directory: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_file_system_without_a_size_has_room() {
+        assert_eq!(free(Path::new("/proc")).expect("it exists"), u64::MAX);
+    }
 
     #[test]
     fn the_reserve_takes_space_until_it_is_given_up() {

@@ -62,6 +62,7 @@ mod operations;
 mod outcomes;
 mod packaging;
 mod produce_input;
+mod patterns;
 mod prefix_limits;
 mod quotas;
 mod readme;

@@ -103,7 +103,7 @@ impl Broker {
         });
     }
 
-    /// Reports this broker's disk usage. `None` if a disk does not respond. A file system with several
+    /// Reports this broker's disk usage. `None` if a disk does not respond, or none has a size. A file system with several
     /// log directories counts once.
     pub fn report_disks(&self) -> Option<DiskReport> {
         if self.logs.stall() > STALL_MAX {
@@ -112,7 +112,8 @@ impl Broker {
         let (mut log_bytes, mut spaces) = (0, BTreeMap::new());
         for dir in self.describe_log_dirs().iter().filter(|dir| !dir.is_offline) {
             log_bytes += dir.logs.iter().map(|log| log.size).sum::<u64>();
-            spaces.insert(disk_watch::on_file(|| dir.path.metadata()).ok()?.dev(), dir.space?);
+            let device = disk_watch::on_file(|| dir.path.metadata()).ok()?.dev();
+            spaces.extend(dir.space.map(|it| (device, it)));
         }
         (!spaces.is_empty()).then(|| DiskReport {
             log_bytes,

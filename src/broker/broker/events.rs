@@ -13,6 +13,7 @@ use super::streams::alter_partition::IsrChanges;
 use super::streams::quorum_changes::QuorumChanges;
 use super::ticks::Ticks;
 use crate::controller::sync_quorum::QuorumChange;
+use crate::metadata::deleted::UndeletedAfter;
 use crate::metadata::losses::Loss;
 use crate::metadata::sync_quorum::SyncQuorum;
 use crate::protocol::ErrorCode;
@@ -69,6 +70,10 @@ impl PartitionEvents for Events {
 
     fn unclean_epoch(&self, partition: TopicIdPartition) -> Option<LeaderEpoch> {
         self.publication.with_image(|image| image.unclean.get(&partition).copied())
+    }
+
+    fn undeleted_after(&self, partition: TopicIdPartition) -> Option<UndeletedAfter> {
+        self.publication.with_image(|image| image.rows::<UndeletedAfter>().get(&partition.topic_id))
     }
 
     fn writes_stuck(&self, partition: TopicIdPartition) {

@@ -46,6 +46,7 @@ mod producer_ids;
 pub mod protection;
 pub mod reasons;
 mod reassignment;
+pub use self::reassignment::awaited_replicas;
 mod request;
 pub mod roles;
 mod security;

@@ -39,7 +39,8 @@ pub(super) fn partition_change(
 ) -> Option<PartitionImage> {
     let mut next = wanted;
     if !rules.holds_move {
-        complete_reassignment(&mut next);
+        let min_isr = rules.min_isr.of(next.replicas.len() - next.removing.len());
+        complete_with(&mut next, min_isr);
     }
     let min_isr = rules.min_isr.of(next.settled_count());
     update_elr(old, &mut next, rules, min_isr);
@@ -98,15 +99,23 @@ fn with_epochs(old: &PartitionImage, mut next: PartitionImage) -> Option<Partiti
     Some(next)
 }
 
-/// A reassignment is complete when all who shall stay are in sync.
+/// Completes a reassignment if all who shall stay are in sync.
 pub(super) fn complete_reassignment(next: &mut PartitionImage) {
+    complete_with(next, usize::MAX);
+}
+
+/// As [`complete_reassignment`]. Unless the replica count falls, it is enough that the added replicas are in sync, and that
+/// `min_isr` stay who are (KAFKA-19975).
+fn complete_with(next: &mut PartitionImage, min_isr: usize) {
     if !next.is_moving() {
         return;
     }
     let stays = |node: &NodeId| !next.removing.contains(node);
     let isr: Vec<NodeId> = next.isr.iter().copied().filter(stays).collect();
     let replicas: Vec<NodeId> = next.replicas.iter().copied().filter(stays).collect();
-    let complete = replicas.iter().all(|replica| isr.contains(replica));
+    let is_replaced = next.adding.len() >= next.removing.len()
+        && next.adding.iter().all(|replica| isr.contains(replica));
+    let complete = isr.len() == replicas.len() || (is_replaced && isr.len() >= min_isr);
     if complete && !replicas.is_empty() {
         next.isr = isr;
         next.replicas = replicas;

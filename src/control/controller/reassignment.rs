@@ -1,6 +1,6 @@
 //! Reassignment: a partition gets other replicas while it serves (replication.md 1.4.6).
 //!
-//! New replicas are added at once and catch up; old ones are removed when all who shall stay are in sync. That end is
+//! New replicas are added at once and catch up; old ones are removed when the new ones are in sync. That end is
 //! found by `partition_change`, in the request of the leader that adds the last one to the ISR.
 
 use super::request::refuse;
@@ -157,6 +157,13 @@ fn keep_copies(
     }
     wanted.isr.retain(|node| wanted.replicas.contains(node));
     Ok(wanted)
+}
+
+/// The replicas that a move in progress waits for. One that it keeps counts only if the replica count falls, or if the
+/// move goes on although the added ones are in sync.
+pub fn awaited_replicas(replicas: &[NodeId], adding: &[NodeId], removing: &[NodeId], isr: &[NodeId]) -> Vec<NodeId> {
+    let added = without(adding, isr);
+    if added.is_empty() || adding.len() < removing.len() { without(&without(replicas, removing), isr) } else { added }
 }
 
 pub(super) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {

@@ -84,6 +84,23 @@ fn new_replicas_join_before_old_ones_leave() {
 }
 
 #[test]
+fn a_move_waits_for_a_replica_that_stays_only_if_it_would_leave_too_few_in_sync() {
+    for (target, before, joined, after) in [
+        (&[4, 2, 3][..], &[1, 2][..], &[1, 2, 4][..], Some(vec![2, 4])),
+        (&[1, 2, 3, 4], &[1, 2], &[1, 2, 4], Some(vec![1, 2, 4])),
+        (&[4, 2, 3], &[1], &[1, 4], None),
+        (&[4, 3], &[1, 2], &[1, 2, 4], None),
+    ] {
+        let mut world = world();
+        in_sync(&mut world, before, 1);
+        assert_eq!(ask(&mut world, Some(target)), ErrorCode::None);
+        in_sync(&mut world, joined, 2);
+        let (replicas, isr, adding, ..) = shown(&world);
+        assert_eq!((replicas == target && adding.is_empty()).then_some(isr), after, "{target:?}");
+    }
+}
+
+#[test]
 fn a_move_to_other_brokers_is_no_unclean_election() {
     let mut world = World::new(2);
     world.create("a", 1, &[&[1]]);

@@ -18,7 +18,7 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::nearest;
 
 const ROLES_MAX: usize = 10_000;
-/// With this many, the deletion of a role still has room for its ACLs in one batch.
+/// With this many, a new role still has room for its ACLs in one batch.
 const ROLE_MEMBERS_MAX: usize = 5000;
 const ALL_MEMBERS_MAX: usize = 100_000;
 const MEMBER_SIZE_MAX: usize = 512;
@@ -64,6 +64,10 @@ impl Request for ChangeRole {
 
     fn access(&self) -> Access {
         Access::Cluster(AclOperation::Alter)
+    }
+
+    fn is_unbounded(&self) -> bool {
+        matches!(self.change, RoleChange::Delete)
     }
 
     fn is_change(&self) -> bool {
@@ -267,6 +271,19 @@ mod tests {
         assert_eq!((deleted.removed_members.len(), deleted.removed_acls.len()), (2, 1));
         assert_eq!(world.image.roles(), Roles::from([("ab".to_owned(), set(&["User:u"]))]));
         assert_eq!(Vec::from_iter(world.image.acls().keys().map(|it| it.principal)), ["Role:ab"]);
+    }
+
+    #[test]
+    fn a_role_that_many_requests_built_is_deleted_by_one() {
+        let mut world = world();
+        let RoleChange::Create { acls, .. } = create("big", &[]) else { unreachable!() };
+        let on = |it| AclBinding { resource_name: format!("t{it}"), ..acls[0].clone() };
+        let acls = (0..6000).map(on).collect();
+        change(&mut world, "big", RoleChange::Create { members: set(&[]), acls }).unwrap();
+        let members = (0..ROLE_MEMBERS_MAX).map(|it| format!("User:{it}")).collect();
+        change(&mut world, "big", RoleChange::AddMembers(members)).unwrap();
+        change(&mut world, "big", RoleChange::Delete).unwrap();
+        assert!(world.image.roles().is_empty() && world.image.acls().is_empty());
     }
 
     #[test]

@@ -92,6 +92,29 @@ impl Row for Undeletion {
     }
 }
 
+/// The row of a topic that was undeleted, by topic id. It tells which batches are from before the latest undelete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UndeletedAfter {
+    /// The last leader epoch of those batches.
+    pub epoch: LeaderEpoch,
+    /// The time of the undelete, for batches whose epoch a log has forgotten.
+    pub time_ms: TimestampMs,
+    /// True if another topic has had its name meanwhile, so that producers may have gone on there.
+    pub had_successor: bool,
+}
+
+impl Message for UndeletedAfter {
+    const SCHEMA: Schema = Schema { name: "UndeletedAfter", number: 235, version: 1, level: 9 };
+}
+
+impl Row for UndeletedAfter {
+    type Key = TopicId;
+
+    fn describe(_: &MetadataImage, _: &TopicId, _: Option<&Self>) -> Option<String> {
+        None
+    }
+}
+
 /// The topics that were deleted under one name and are not purged, oldest first, each with the time of that deletion.
 /// They stay listed after an undelete, because open transactions refer to their partitions by the former name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

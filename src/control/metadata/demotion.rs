@@ -143,7 +143,7 @@ impl MetadataImage {
 
 impl PartitionImage {
     /// Returns true if the ISR still has `min_isr` members, and at least two, without `node`. Always false during a
-    /// reassignment, which ends only with a full ISR.
+    /// reassignment, which may need that replica in order to end.
     pub fn can_spare(&self, node: NodeId, min_isr: usize) -> bool {
         !self.is_moving() && self.isr.iter().filter(|it| **it != node).count() >= min_isr.max(2)
     }

@@ -192,7 +192,7 @@ impl Subject<'_> {
             reasons.push("out of sync: may lack acknowledged records".to_owned());
         }
         if state.removing.contains(&node_id) {
-            reasons.push("will be removed when the target replicas are in sync".to_owned());
+            reasons.push("will be removed when the move ends".to_owned());
         }
         ReplicaVerdict {
             node_id,

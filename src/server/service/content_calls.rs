@@ -179,8 +179,12 @@ impl ClientCall for ReportDisks {
         service: &BrokerService,
         _: &RequestContext,
     ) -> Result<Self::Reply, Refusal> {
-        let failed =
-            || Refusal::new(ErrorCode::KafkaStorageError, "a log directory does not respond");
+        let failed = || {
+            Refusal::new(
+                ErrorCode::KafkaStorageError,
+                "a log directory does not respond, or none has a size",
+            )
+        };
         Ok(BrokerAnswer::new(service, service.broker.report_disks().ok_or_else(failed)?))
     }
 }

@@ -242,10 +242,12 @@ fn waits_for(
 ) -> Option<String> {
     let moving =
         || operation.active.iter().filter_map(|it| Some((it, image.partition(it.partition)?)));
-    let unable = moving().flat_map(|(planned, _)| {
-        planned.to.iter().filter(|node| !image.can_serve(**node, planned.partition))
+    let unable = moving().flat_map(|(planned, it)| {
+        let awaited =
+            crate::controller::awaited_replicas(&it.replicas, &it.adding, &it.removing, &it.isr);
+        awaited.into_iter().filter(|node| !image.can_serve(*node, planned.partition))
     });
-    let unable = Vec::from_iter(unable.copied().gather::<BTreeSet<_>>());
+    let unable = Vec::from_iter(unable.gather::<BTreeSet<_>>());
     let leaderless: Vec<_> = moving().filter(|(_, state)| state.leader == NodeId::NONE).collect();
     if !leaderless.is_empty() {
         let holders: BTreeSet<_> =

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::AppendError;
 use super::inspect::ProducerEntry;
 use super::transactions::{Aborted, Admission, Ended, TransactionMarker, Verification};
+use crate::metadata::deleted::UndeletedAfter;
 use crate::record::{BatchHeader, EndMarker};
 use crate::types::gather::Gather;
 use crate::types::{Offset, ProducerId, RESTORED_PRODUCER, TimestampMs};
@@ -77,13 +78,15 @@ pub(super) struct Producers {
 
 impl Producers {
     /// Decides about a batch whose offsets are not assigned yet: `Some` when it was appended before. `verification` is
-    /// that of its producer.
+    /// that of its producer. `undelete_since` gives the topic's undelete if that came after the entry with this offset and
+    /// timestamp. It is asked only about a batch that does not follow its producer's last one.
     #[inline]
     pub(super) fn check(
         &self,
         header: &BatchHeader,
         admission: Admission,
         verification: Option<&Verification>,
+        undelete_since: impl Fn(Offset, TimestampMs) -> Option<UndeletedAfter>,
     ) -> Result<Option<AppendedBatch>, AppendError> {
         let (producer_id, found) = (header.producer_id, header.producer_epoch);
         if producer_id < 0 {
@@ -92,6 +95,8 @@ impl Producers {
         let known = self.by_id.get(&producer_id);
         if !admission.by_coordinator
             && let Some(copy) = known.and_then(|known| known.copy_of(header))
+            // A client that has dropped the deleted topic counts from 0 again. A retry has the same timestamps.
+            && (copy.timestamp_ms == header.max_timestamp_ms || undelete_since(copy.last_offset, copy.timestamp_ms).is_none())
         {
             return Ok(Some(copy));
         }
@@ -109,7 +114,7 @@ impl Producers {
             });
         }
         if !admission.by_coordinator {
-            check_sequence(header, known, verification)?;
+            check_sequence(header, known, verification, undelete_since)?;
         }
         if !header.is_transactional() && known.is_some_and(|it| it.transaction_first_offset >= 0) {
             return Err(AppendError::InTransaction { producer_id });
@@ -487,12 +492,12 @@ impl Producer {
         earlier.chain([newest])
     }
 
-    /// The batch that was appended and has the same sequences.
+    /// The latest batch that was appended and has the same sequences.
     fn copy_of(&self, header: &BatchHeader) -> Option<AppendedBatch> {
         let (first, last) = (header.base_sequence, header.last_sequence());
         let is_copy =
             |batch: &&AppendedBatch| batch.first_sequence() == first && batch.last_sequence == last;
-        self.batches.iter().find(is_copy).filter(|_| self.epoch == header.producer_epoch).copied()
+        self.batches.iter().rfind(is_copy).filter(|_| self.epoch == header.producer_epoch).copied()
     }
 }
 
@@ -501,6 +506,7 @@ fn check_sequence(
     header: &BatchHeader,
     known: Option<&Producer>,
     verification: Option<&Verification>,
+    undelete_since: impl Fn(Offset, TimestampMs) -> Option<UndeletedAfter>,
 ) -> Result<(), AppendError> {
     let (producer_id, found) = (header.producer_id, header.base_sequence);
     let out_of_order = |expected| AppendError::OutOfOrderSequence { producer_id, found, expected };
@@ -518,8 +524,13 @@ fn check_sequence(
         let last = known.batches.last().filter(|_| known.epoch == header.producer_epoch);
         last.map_or(0, |last| last.last_sequence.wrapping_add(1) & i32::MAX)
     });
+    // While the topic was deleted, the producer may have begun again, or gone on in another topic of its name.
+    let has_moved_on = |it: &Producer| {
+        let last_offset = it.batches.last().map_or(it.marker_offset, |it| it.last_offset);
+        undelete_since(last_offset, it.timestamp_ms).is_some_and(|it| found == 0 || it.had_successor)
+    };
     expected
-        .filter(|expected| *expected != found)
+        .filter(|expected| *expected != found && !known.is_some_and(has_moved_on))
         .map_or(Ok(()), |expected| Err(out_of_order(expected)))
 }
 

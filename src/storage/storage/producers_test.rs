@@ -26,7 +26,7 @@ fn append(
 ) -> Result<Option<Offset>, ErrorCode> {
     let header = header(producer, first_sequence, count, offset);
     let copy =
-        producers.check(&header, Admission::default(), None).map_err(|error| error.code())?;
+        producers.check(&header, Admission::default(), None, |_, _| None).map_err(|error| error.code())?;
     if copy.is_none() {
         producers.on_appended(&header, None, 0);
     }

@@ -87,12 +87,13 @@ impl Space {
         floor.saturating_add((copy_size / HEADROOM_SHARE).min(floor).max(HEADROOM_MIN))
     }
 
+    /// `None` if the space is unknown, as on a file system without a size.
     pub fn of(dir: &Path) -> Option<Self> {
         #[cfg(feature = "simulation")]
         if let Some(machine) = crate::types::simulation::machine() {
             return Some(Self { free: machine.free_bytes, total: 1 << 40 });
         }
-        let disk = rustix::fs::statvfs(dir).ok()?;
+        let disk = rustix::fs::statvfs(dir).ok().filter(|it| it.f_blocks > 0)?;
         Some(Self { free: disk.f_bavail * disk.f_frsize, total: disk.f_blocks * disk.f_frsize })
     }
 }
@@ -236,6 +237,12 @@ impl Room {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_file_system_without_a_size_is_not_full() {
+        assert!(Room::new(None).shortage(Path::new("/proc")).is_none());
+    }
 
     #[test]
     fn clients_stop_at_the_floor_and_brokers_later() {

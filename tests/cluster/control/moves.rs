@@ -16,7 +16,7 @@ async fn a_decommission_ends_after_a_cancel_left_a_move_to_the_lost_broker() {
     let settings = [("unclean.recovery.timeout.ms", "500")];
     let mut cluster = Cluster::start_with(&settings).await;
     let lost = cluster.grow_with(&settings).await;
-    command(&cluster, "topic create t --assign 0=1,4 --config min.insync.replicas=2");
+    command(&cluster, "topic create t --assign 0=1,4 --config min.insync.replicas=3");
     command(
         &cluster,
         "topic create only --assign 0=4 --config unclean.leader.election.enable=true",

@@ -39,10 +39,10 @@ impl Procedure {
                 .output()
                 .unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
-            // An offset sync that meets the killed source leaves a warning: about the group if it had begun, else about all.
+            // A sync that meets the killed source leaves a warning: about the group, about all groups, or about ACLs and configs.
             let cut_short =
-                [r#"group "billing":"#, "group offsets here are old or missing, because"]
-                    .map(|it| local(&format!("warning: {it} source broker old-1:9092: ")));
+                [r#"group "billing": "#, "group offsets here are old or missing, because ", ""]
+                    .map(|it| local(&format!("warning: {it}source broker old-1:9092: ")));
             let is_due = |it: &&str| {
                 !(it.starts_with("waiting:")
                     || line.contains("failover")
@@ -89,11 +89,12 @@ async fn standby() -> (Server, Server) {
 async fn a_staged_migration() {
     let ((source, target), mut steps) =
         (clusters(&["orders", "mails"]).await, Procedure::of("Migrate in stages"));
+    source.ok("acl add --user shop --operation write --topic orders --topic mails");
     steps.run(6, &source, &target);
     target.write("mails", "c").await;
     steps.run(1, &source, &target);
     assert_eq!(source.read("mails").await, log(0..3, "0:a 1:b 2:c"));
-    assert_eq!(source.acls(), ["Deny * orders"]);
+    assert_eq!(source.acls(), ["Allow shop mails", "Allow shop orders", "Deny * orders"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@
 mod commands;
 mod contents;
 mod epochs;
+mod producers;
 mod purges;
 
 use std::path::Path;

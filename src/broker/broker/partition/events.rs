@@ -26,6 +26,10 @@ pub trait PartitionEvents: Send + Sync {
     fn isr_change_wanted(&self, partition: TopicIdPartition);
     /// The partition has no leader, or a contested one: report its log position to the controller.
     fn comparison_wanted(&self, _partition: TopicIdPartition) {}
+    /// The latest undelete of the partition's topic.
+    fn undeleted_after(&self, _partition: TopicIdPartition) -> Option<crate::metadata::deleted::UndeletedAfter> {
+        None
+    }
     /// The replica gives up records that may have been acknowledged.
     fn lost(&self, _losses: &[crate::metadata::losses::Loss]) {}
 

@@ -48,7 +48,8 @@ impl Partition {
         });
         match valid {
             Ok(batch) => self.update(|state, context, after| {
-                let append = |leader_epoch| self.log.append_valid(batch, leader_epoch);
+                let undeleted_after = || self.events.undeleted_after(self.id);
+                let append = |epoch| self.log.append_of_client(batch, epoch, undeleted_after);
                 self.append_for_client(state, append, acks, deadline, context, after)
                     .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
             }),

@@ -137,8 +137,7 @@ impl Broker {
             disks.into_iter().filter_map(|(device, (path, Space { free, total }, topics))| {
                 let history = histories.entry(device).or_default();
                 let spare = free.saturating_sub(Space::floor(total, self.logs.min_free()));
-                let forecast =
-                    history.add(time::steady_ms(), total.saturating_sub(free), spare, &topics)?;
+                let forecast = history.add(time::steady_ms(), free, spare, &topics)?;
                 Some(DiskForecast::new(
                     path.display().to_string(),
                     forecast,

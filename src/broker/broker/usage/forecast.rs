@@ -11,6 +11,8 @@ use crate::types::TopicId;
 /// The number of samples that a forecast uses, once they exist.
 pub(super) const SAMPLES_MAX: usize = 15;
 const SAMPLES_MIN: usize = 3;
+/// A lower rate, in bytes per millisecond, is an error of rounding.
+const RATE_MIN: f64 = 1e-6;
 
 /// A topic's replicas on one file system.
 #[derive(Debug, Clone, Copy)]
@@ -36,8 +38,9 @@ pub(super) struct Forecast {
 #[derive(Debug, Default)]
 pub(super) struct History {
     times_ms: VecDeque<f64>,
-    /// The used bytes that belong to no topic.
-    other: VecDeque<f64>,
+    /// The free bytes, negated, so that they rise as the disk fills. Its size tells nothing: that of a ZFS dataset falls
+    /// when snapshots take space.
+    used: VecDeque<f64>,
     topics: BTreeMap<TopicId, Series>,
 }
 
@@ -58,12 +61,12 @@ impl History {
         self.times_ms.len()
     }
 
-    /// Adds a sample of a file system with `used` bytes, of which clients can fill `spare` more. Returns no forecast until there
+    /// Adds a sample of a file system with `free` bytes, of which clients can fill `spare`. Returns no forecast until there
     /// are enough samples.
     pub(super) fn add(
         &mut self,
         now_ms: i64,
-        used: u64,
+        free: u64,
         spare: u64,
         topics: &BTreeMap<TopicId, Stored>,
     ) -> Option<Forecast> {
@@ -79,7 +82,7 @@ impl History {
                 .map_or(series.peak, |it| it.max(series.peak));
             push(&mut series.sizes, size);
         }
-        push(&mut self.other, used as f64 - topics.values().map(|it| it.size as f64).sum::<f64>());
+        push(&mut self.used, -(free as f64));
         push(&mut self.times_ms, now_ms as f64);
         (self.len() >= SAMPLES_MIN).then(|| self.forecast(spare as f64, topics))
     }
@@ -122,17 +125,36 @@ impl History {
             .map_or(f64::INFINITY, |it| (it - size).max(0.0))
     }
 
+    /// The space that a byte of the topics takes, given the sums of their `sizes`. It is below 1 on a file system that
+    /// compresses.
+    fn density(&self, sizes: &VecDeque<f64>) -> f64 {
+        let steps = (1..self.len())
+            .map(|at| (self.used[at] - self.used[at - 1], sizes[at] - sizes[at - 1]));
+        let writes = steps.filter(|(taken, written)| *taken >= 0.0 && *written > 0.0);
+        let (taken, written) = writes.fold((0.0, 0.0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+        if taken < written { taken / written } else { 1.0 }
+    }
+
     fn forecast(&self, mut spare: f64, topics: &BTreeMap<TopicId, Stored>) -> Forecast {
+        let sizes =
+            (0..self.len()).map(|at| self.topics.values().map(|it| it.sizes[at]).sum::<f64>());
+        let sizes = VecDeque::from_iter(sizes);
+        let density = self.density(&sizes);
+        let other =
+            self.used.iter().zip(&sizes).map(|(used, size)| used - density * size).collect();
         // The rate of each thing that grows, and for how long it will.
-        let mut growing = vec![(None, self.growth(&self.other), f64::INFINITY)];
+        let mut growing = vec![(None, self.growth(&other), f64::INFINITY)];
         for (id, series) in &self.topics {
             let rate = self.growth(&series.sizes);
-            growing.push((Some(*id), rate, self.headroom(series, &topics[id], rate) / rate));
+            growing.push((
+                Some(*id),
+                density * rate,
+                self.headroom(series, &topics[id], rate) / rate,
+            ));
         }
         // Topics that are each written for a moment have no trend, but their sum has.
-        let sizes = |at: usize| self.topics.values().map(|it| it.sizes[at]).sum::<f64>();
         let of_each: f64 = growing[1..].iter().map(|it| it.1).sum();
-        let rest = self.growth(&(0..self.len()).map(sizes).collect()) - of_each;
+        let rest = density * self.growth(&sizes) - of_each;
         // Rounding leaves a small rest where there is none.
         growing.extend((rest > of_each / 100.0).then(|| {
             let risen = self.topics.iter().filter(|(_, it)| it.sizes.back() > it.sizes.front());
@@ -141,7 +163,7 @@ impl History {
                 .map(|ms| if ms < 0 { f64::INFINITY } else { ms as f64 });
             (None, rest, kept_ms.fold(0.0, f64::max))
         }));
-        growing.retain(|it| it.1 > 0.0 && it.2 > 0.0);
+        growing.retain(|it| it.1 > RATE_MIN && it.2 > 0.0);
         growing.sort_by(|left, right| left.2.total_cmp(&right.2));
         let rate = growing.iter().fold(0.0, |sum, it| sum + it.1);
         let (mut left_rate, mut full_in_ms) = (rate, None);
@@ -181,7 +203,7 @@ mod tests {
                 [(Uuid([1; 16]), Stored { size, replicas: 1, retention, segment, is_compacted })];
             let forecast = history.add(
                 minute.cast_signed() * MINUTE,
-                size + other,
+                10_000 - size - other,
                 10_000 - size - other,
                 &topics.into(),
             );
@@ -228,10 +250,30 @@ mod tests {
         for minute in 0..30_u8 {
             let (topics, used) =
                 ((0..minute).map(|it| (Uuid([it + 1; 16]), stored())), 100 * u64::from(minute));
-            last = history.add(i64::from(minute) * MINUTE, used, 10_000 - used, &topics.collect());
+            last = history.add(
+                i64::from(minute) * MINUTE,
+                10_000 - used,
+                10_000 - used,
+                &topics.collect(),
+            );
         }
         let minutes = last.and_then(|it| it.full_in_ms).map(|it| (it / MINUTE as f64).round());
         assert_eq!(minutes, Some(71.0));
+    }
+
+    #[test]
+    fn a_topic_counts_with_the_space_that_it_takes_on_a_disk_that_compresses() {
+        let full_in = |retention| {
+            let (mut history, mut last) = (History::default(), None);
+            for minute in 0..15_u32 {
+                let (size, segment) = (200 * u64::from(minute), Limit { ms: i64::MAX, bytes: 100 });
+                let stored = Stored { size, replicas: 1, retention, segment, is_compacted: false };
+                let (topics, free) = ([(Uuid([1; 16]), stored)].into(), 10_000 - size / 20);
+                last = history.add(i64::from(minute) * MINUTE, free, free, &topics);
+            }
+            last?.full_in_ms.map(|it| (it / MINUTE as f64).round())
+        };
+        assert_eq!([Limit { ms: -1, bytes: 20_000 }, FOREVER].map(full_in), [None, Some(986.0)]);
     }
 
     #[test]

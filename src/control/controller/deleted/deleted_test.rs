@@ -196,6 +196,7 @@ fn the_rows_and_requests_match_their_golden_bytes() {
     Golden::new("deleted-topics")
         .with::<SoftDeletion>("SoftDeletion")
         .with::<Undeletion>("Undeletion")
+        .with::<UndeletedAfter>("UndeletedAfter")
         .with::<FormerTopics>("FormerTopics")
         .with::<EarlyPurges>("EarlyPurges")
         .with::<UndeleteTopic>("UndeleteTopic")

@@ -11,7 +11,7 @@ pub use undelete::UndeleteTopic;
 
 use super::Refusal;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
-use crate::metadata::deleted::{FormerTopics, SoftDeletion};
+use crate::metadata::deleted::{FormerTopics, SoftDeletion, UndeletedAfter};
 use crate::metadata::link::{Intent, MirrorTopic};
 use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::topic_use::TopicUse;
@@ -81,6 +81,9 @@ pub(super) fn removal_with(
     let mut records = super::link::removed_rows(image, topic);
     records.extend(of_tier);
     records.extend(WantedFactor::remove(image, topic.topic_id));
+    let undeleted = image.rows::<UndeletedAfter>().get(&topic.topic_id);
+    records
+        .extend(undeleted.map(|_| MetadataRecord::remove_row::<UndeletedAfter>(&topic.topic_id)));
     records.extend(TopicUse::removal(image, topic.topic_id));
     records.extend(SyncQuorum::removal(image, topic));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });

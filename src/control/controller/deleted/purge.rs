@@ -72,7 +72,10 @@ impl Message for PurgeTopic {
 
 impl Request for PurgeTopic {
     type Reply = ();
-    const IS_UNBOUNDED: bool = true;
+
+    fn is_unbounded(&self) -> bool {
+        true
+    }
 
     fn access(&self) -> Access {
         Access::Topic(AclOperation::Delete, self.former_name.clone())
@@ -119,7 +122,10 @@ impl Message for PurgeTopics {
 
 impl Request for PurgeTopics {
     type Reply = ();
-    const IS_UNBOUNDED: bool = true;
+
+    fn is_unbounded(&self) -> bool {
+        true
+    }
 
     fn access(&self) -> Access {
         Access::NodesOnly

@@ -8,12 +8,12 @@ use crate::controller::request::{invalid, refuse};
 use crate::controller::topic_limits::Guard;
 use crate::controller::topics::{check_new_name, collision_key};
 use crate::controller::{DecisionContext, Refusal};
-use crate::metadata::deleted::{SoftDeletion, UNDELETE_WINDOW, Undeletion, schema};
+use crate::metadata::deleted::{SoftDeletion, UNDELETE_WINDOW, UndeletedAfter, Undeletion, schema};
 use crate::metadata::security::AclOperation;
 use crate::metadata::topic_use::TopicUse;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::{Message, Schema};
+use crate::protocol::envelope::{Form, Message, Schema};
 use crate::types::{LeaderEpoch, TopicId};
 
 /// A client's request to undelete one topic.
@@ -63,7 +63,7 @@ impl Request for UndeleteTopic {
         context: &DecisionContext<'_>,
         principal: &str,
     ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
-        let ((_, row), name) = (find(image, self.topic_id, &self.former_name)?, &self.name);
+        let ((topic, row), name) = (find(image, self.topic_id, &self.former_name)?, &self.name);
         if self.as_deleter && row.principal != principal {
             let message = format!(
                 "another user deleted {}; without being that user, {principal} needs Alter on the cluster",
@@ -90,10 +90,23 @@ impl Request for UndeleteTopic {
             }
             Some(other) => deletion(image, context.now_ms, principal, other)?,
         };
-        let undeletion = Undeletion { name: name.clone(), epoch_floor: last_epoch(image, name) };
+        let epoch_floor = last_epoch(image, name).max(topic.highest_epoch());
+        let undeletion = Undeletion { name: name.clone(), epoch_floor };
         records.push(MetadataRecord::remove_row::<SoftDeletion>(&self.topic_id));
         records.push(MetadataRecord::put_row(&self.topic_id, &undeletion));
         Guard::of(image).check_undeletion(&row.name, name, &records)?;
+        if image.form() == Form::Current {
+            let is_later = |(id, ms): &(TopicId, _)| *id != self.topic_id && *ms >= row.deleted_ms;
+            let had_successor = image.topic(name).is_some()
+                || image.former_topics(name).iter().any(is_later)
+                || image
+                    .rows::<UndeletedAfter>()
+                    .get(&self.topic_id)
+                    .is_some_and(|it| it.had_successor);
+            let after =
+                UndeletedAfter { epoch: epoch_floor, time_ms: context.now_ms, had_successor };
+            records.push(MetadataRecord::put_row(&self.topic_id, &after));
+        }
         // Nobody could use the topic while it was deleted, so the observation of its use begins again.
         if let Some(row) = image.rows::<TopicUse>().get(&self.topic_id) {
             records.push(MetadataRecord::put_row(

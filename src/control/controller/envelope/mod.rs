@@ -103,8 +103,11 @@ impl Access {
 pub trait Request: Message + Sync {
     /// The reply type. Its serialised form must not change within a version of the request.
     type Reply: Serialize + DeserializeOwned;
+
     /// True for a request that cannot be split, and may therefore exceed the limit on records. It must only remove rows.
-    const IS_UNBOUNDED: bool = false;
+    fn is_unbounded(&self) -> bool {
+        false
+    }
 
     fn access(&self) -> Access;
 
@@ -208,7 +211,7 @@ const fn request<R: Request>() -> (Schema, Handler) {
             summary: request.summary(),
             decide: Box::new(move |image, context, principal| {
                 let (records, reply) = request.decide(image, context, principal)?;
-                if records.len() > RECORDS_MAX && !R::IS_UNBOUNDED {
+                if records.len() > RECORDS_MAX && !request.is_unbounded() {
                     let message = format!(
                         "the request would create more than {RECORDS_MAX} metadata records; split it"
                     );

@@ -83,7 +83,8 @@ impl World {
 
     fn throttles(&self) -> Vec<String> {
         let image = self.image.without_security();
-        image.configs.values().flatten().map(|(_, value)| value.clone()).collect()
+        let configs = image.configs.values().flatten().filter(|it| it.0 != "min.insync.replicas");
+        configs.map(|(_, value)| value.clone()).collect()
     }
 }
 
@@ -252,12 +253,19 @@ impl World {
     }
 }
 
+/// Sets `min.insync.replicas=3`, so that a move also waits for the replicas that it keeps.
+fn require_three(world: &mut World) {
+    let configs = world.image.configs.entry(ConfigResource::Topic("a".into())).or_default();
+    configs.insert("min.insync.replicas".to_owned(), "3".to_owned());
+}
+
 /// A cluster whose only partition has the replicas `[1, 4, 5]`, with brokers 4 and 5 fenced. A cancelled decommission
 /// of broker 4 has left a reassignment that cannot end without broker 5.
 fn with_doomed_move() -> World {
     let mut world = world(5, &[&[1, 4, 5]]);
     world.fence(4);
     world.fence(5);
+    require_three(&mut world);
     world.decommission(4, Some(100));
     world.advance(&[], &[]);
     world.catch_up();
@@ -412,6 +420,7 @@ fn cancelling_a_move_that_replaced_another_keeps_the_replication_factor() {
 fn replicas_on_an_unregistered_broker_are_replaced_too() {
     for is_under_way in [false, true] {
         let mut world = world(5, &[&[1, 4, 5]]);
+        require_three(&mut world);
         world.fence(5);
         world.decommission(4, None);
         if is_under_way {

@@ -12,7 +12,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::change_notes::{OldValues, RetentionChanged};
-use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, Undeletion};
+use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, UndeletedAfter, Undeletion};
 use super::demotion::Demotion;
 use super::format::history::check_row_level;
 use super::incomplete::IncompleteReplicas;
@@ -41,6 +41,7 @@ use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malfor
 const TABLES: Registry<Handler> = Registry::new(&[
     table::<SoftDeletion>(),
     table::<Undeletion>(),
+    table::<UndeletedAfter>(),
     table::<FormerTopics>(),
     table::<EarlyPurges>(),
     table::<Link>(),

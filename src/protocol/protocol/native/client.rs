@@ -81,7 +81,7 @@ pub struct PartitionView {
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
     pub elr: Vec<NodeId>,
-    /// Replicas that are being added, or removed, until those that shall stay are in sync.
+    /// Replicas that are being added, or removed, until the move ends.
     pub adding: Vec<NodeId>,
     pub removing: Vec<NodeId>,
 }

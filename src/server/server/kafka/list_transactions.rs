@@ -50,13 +50,15 @@ struct Filter {
     pattern: Option<Regex>,
 }
 
+const PATTERN_SIZE_MAX: usize = 10 << 20;
+
 impl Filter {
     fn of(request: &ListTransactionsRequest) -> Result<Self, ErrorCode> {
         let asked = &request.state_filters;
         let named = |state: &&State| asked.iter().any(|name| **name == *state.name());
         let pattern = request.transactional_id_pattern.as_deref();
         let pattern = pattern.filter(|pattern| !pattern.is_empty()).map(|pattern| {
-            Regex::new(&format!("^(?:{pattern})$")).map_err(|_| ErrorCode::InvalidRegularExpression)
+            crate::types::pattern::whole_match(pattern, PATTERN_SIZE_MAX).map_err(|_| ErrorCode::InvalidRegularExpression)
         });
         let duration_ms = request.duration_filter;
         Ok(Self {

@@ -22,6 +22,7 @@ pub(super) fn compile(text: &str, is_regex: bool, ignore_case: bool) -> Result<P
     }
     let pattern = if is_regex { text.to_owned() } else { regex::escape(text) };
     let elements = if is_regex {
+        crate::types::pattern::check_cost(text, ignore_case).map_err(invalid)?;
         elements(&ParserBuilder::new().utf8(false).build().parse(text).map_err(invalid)?)
     } else if ignore_case {
         text.chars().count()

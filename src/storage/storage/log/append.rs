@@ -97,6 +97,16 @@ impl PartitionLog {
         batch: ValidBatch<'a>,
         leader_epoch: LeaderEpoch,
     ) -> Result<(Appended, Cow<'a, [u8]>), AppendError> {
+        self.append_of_client(batch, leader_epoch, || None)
+    }
+
+    /// As [`PartitionLog::append_valid`]. `undeleted_after` gives the topic's latest undelete.
+    pub fn append_of_client<'a>(
+        &self,
+        batch: ValidBatch<'a>,
+        leader_epoch: LeaderEpoch,
+        undeleted_after: impl Fn() -> Option<crate::metadata::deleted::UndeletedAfter>,
+    ) -> Result<(Appended, Cow<'a, [u8]>), AppendError> {
         let ValidBatch { bytes: received, validated, now_ms, admission } = batch;
         let Validated { header, mut rewritten } = validated;
         let bytes = rewritten.as_deref_mut().unwrap_or(&mut *received);
@@ -105,7 +115,12 @@ impl PartitionLog {
         self.check_whole()?;
         self.forget_mirrored(&mut writer, header.producer_id);
         let verification = writer.verifications.get(header.producer_id);
-        let copy = writer.producers.check(&header, admission, verification)?;
+        let undelete_since = |offset, timestamp_ms| {
+            undeleted_after().filter(|it| {
+                self.epoch_of(offset).map_or(timestamp_ms <= it.time_ms, |epoch| epoch <= it.epoch)
+            })
+        };
+        let copy = writer.producers.check(&header, admission, verification, undelete_since)?;
         let (base_offset, last_offset, timestamp_ms) = match copy {
             Some(copy) => (copy.base_offset(), copy.last_offset, copy.timestamp_ms),
             None => {
