@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result, refused};
+use crate::controller::SecurityRequest;
 use crate::metadata::security::{AclBinding, AclFilter, AclPermission};
 use crate::protocol::ErrorCode;
 use crate::security::acl::AclSettings;
@@ -56,7 +57,7 @@ impl ClusterService {
         wanted: BTreeSet<AclBinding>,
         dry_run: bool,
     ) -> Result<AclChange> {
-        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
         if dry_run {
             self.check_access(context, AclOperation::Alter, Resource::Cluster).await?;
         }
@@ -73,7 +74,8 @@ impl ClusterService {
                         .await
                         .is_some_and(|it| it.allow_if_no_acl));
             // All are sent, because the listing may have been stale.
-            let results = admin.create_acls(wanted.into_iter().collect()).await;
+            let request = SecurityRequest::CreateAcls(wanted.into_iter().collect());
+            let results = self.source.change_access(context, request).await;
             let results = self.name_open_brokers(context, results).await?;
             results.into_iter().collect::<Result<(), _>>()?;
             if revokes {
@@ -121,9 +123,11 @@ impl ClusterService {
         context: &RequestContext,
         acls: &[AclBinding],
     ) -> Result<()> {
-        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
         for acls in acls.chunks(REMOVALS_MAX) {
-            let results = admin.delete_acls(acls.iter().cloned().map(Into::into).collect()).await;
+            let request =
+                SecurityRequest::DeleteAcls(acls.iter().cloned().map(Into::into).collect());
+            let results = self.source.change_access(context, request).await;
             for result in self.name_open_brokers(context, results).await? {
                 result?;
             }

@@ -15,7 +15,9 @@ use super::broker_access::{BrokerAccess, Connection, unavailable};
 use super::{Error, Result, refused};
 use crate::client::{Admin, ClusterView};
 use crate::controller::envelope::Request;
-use crate::controller::{ControllerReply, ControllerRequest};
+use crate::controller::{
+    ControllerReply, ControllerRequest, Refusal, SecurityReply, SecurityRequest,
+};
 use crate::metadata::Explanation;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
@@ -91,6 +93,25 @@ impl Source {
             Self::Local { service, .. } => {
                 Ok(service.submit(context, request, CHANGE_TIMEOUT).await?)
             }
+        }
+    }
+
+    /// As [`Source::submit`], for a change of ACLs or users. Returns the result of each item. Inside a node, no other broker
+    /// relays it, because one that lacks metadata would keep the answer back.
+    pub(super) async fn change_access(
+        &self,
+        context: &RequestContext,
+        request: SecurityRequest,
+    ) -> Result<Vec<Result<(), Refusal>>> {
+        match Box::pin(self.submit(context, ControllerRequest::Security(request))).await? {
+            ControllerReply::Security { reply: SecurityReply::Altered(results), .. } => Ok(results),
+            ControllerReply::Security { reply: SecurityReply::DeletedAcls(results), .. } => {
+                Ok(results.into_iter().map(|it| it.map(drop)).collect())
+            }
+            _ => Err(refused(
+                ErrorCode::UnknownServerError,
+                "the controller's reply is of another kind",
+            )),
         }
     }
 

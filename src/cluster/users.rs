@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ClusterService, Result};
+use crate::controller::SecurityRequest;
 use crate::controller::roles::{ChangeRole, RoleChange};
 use crate::metadata::roles::Roles;
 use crate::metadata::security::{ScramCredential, ScramMechanism, ScramUser, SecretBytes};
@@ -163,9 +164,11 @@ impl ClusterService {
         user: ScramUser,
         edit: UserEdit<'_>,
     ) -> Result<UserView> {
-        let admin = self.admin_for(context, Alter, Resource::Cluster).await?;
+        self.policy.authorize(context, Alter, Resource::Cluster)?;
         let (change, user) = plan_change(user, edit);
-        match admin.alter_users(vec![change]).await?.into_iter().find_map(|result| result.err()) {
+        let results =
+            self.source.change_access(context, SecurityRequest::AlterUsers(vec![change])).await?;
+        match results.into_iter().find_map(|result| result.err()) {
             None => Ok(UserView::from(user).reviewed(edit)),
             Some(refusal) if refusal.code == DuplicateResource => Err(already_exists(&user.name)),
             Some(refusal) => Err(refusal.into()),

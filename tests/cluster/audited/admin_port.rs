@@ -311,8 +311,12 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
         )
         .await;
         let change = json!({ "event": "change", "outcome": "success", "principal": "User:bob", "listener": "ADMIN" });
-        assert_eq!(site.events(id, &change).len(), changes - 1, "all but the drain");
-        site.audited(BROKER, json!({ "event": "change", "outcome": "success", "principal": "User:bob", "resource": "User:carol" })).await;
+        assert_eq!(
+            site.events(id, &change).len(),
+            changes - 1 + 4,
+            "all but the drain, an ACL, and three changes of a user"
+        );
+        site.audited(id, json!({ "event": "change", "outcome": "success", "principal": "User:bob", "resource": "User:carol" })).await;
     }
 }
 

@@ -77,6 +77,7 @@ async fn clusters(topics: &[&str]) -> (Server, Server) {
 
 async fn standby() -> (Server, Server) {
     let (source, target) = clusters(&["orders"]).await;
+    source.ok("acl add --user shop --operation write --topic orders");
     target.link("primary", &source.address);
     // A dry run waits only about two seconds for the first copy of records and offsets.
     target.ok("link describe primary --wait");

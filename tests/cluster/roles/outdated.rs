@@ -159,6 +159,12 @@ async fn every_command_that_takes_access_away_fails_while_a_live_broker_lacks_it
     let (status, body) = ask_controller(&site, "DELETE", "/v1/acls?principal=User:a");
     assert_eq!(status, 504, "{body}");
     assert_names(&body, &[UNCONFIRMED]);
+    // No other broker has relayed it: node 2 would have kept the answer back.
+    let log = std::fs::read_to_string(site.cluster.directory().join("node-1.log")).unwrap();
+    assert!(
+        log.lines().any(|it| it.contains("DeleteAcl") && it.contains(r#""listener":"ADMIN""#)),
+        "{log}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
