@@ -22,7 +22,10 @@ use crate::world::Cluster;
 pub(super) const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
 /// The time within which the cluster must report the faulty node, and writes must recover from a slow node.
 pub(super) const NOTICED_WITHIN: Duration = Duration::from_secs(15);
+/// The time within which a cluster without faults is whole, if no broker was demoted twice in a row.
 const WHOLE_WITHIN: Duration = Duration::from_secs(12);
+/// How long a demoted broker must work to be restored. Each of up to three relapses doubles it (`docs/partial-failures.md`).
+const PROBATION: Duration = Duration::from_millis(2100);
 /// The time for the health condition `writes-failing` to clear. It stays for 15 s after the last failure, and a broker
 /// that was demoted from leadership is not restored before then.
 const FAILURES_FORGOTTEN_WITHIN: Duration = Duration::from_secs(16);
@@ -210,7 +213,9 @@ impl Cluster {
                 sleep(LOOK_EVERY).await;
             }
         }
-        let due = elapsed() + WHOLE_WITHIN;
+        let demotions = self.controller().map(|it| it.quorum().image().demotions());
+        let relapses = demotions.iter().flatten().map(|(_, it)| it.relapses.min(3)).max();
+        let due = elapsed() + WHOLE_WITHIN + PROBATION * ((1 << relapses.unwrap_or(0)) - 1);
         while !self.is_whole() {
             if elapsed() > due {
                 let findings = self.controller().map(|it| it.quorum().own_findings());
