@@ -156,7 +156,8 @@ impl Stream {
     }
 
     async fn keep_connected(self: Arc<Self>, peers: Peers) {
-        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+        // After a longer pause, the controller would demote this broker for a fault that is over.
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX.min(self.tick));
         loop {
             let wanted = self.state.lock().wanted_connection();
             let Some((target, generation)) = wanted else {
