@@ -39,10 +39,14 @@ impl Procedure {
                 .output()
                 .unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
-            // A sync that meets the killed source leaves a warning: about the group, about all groups, or about ACLs and configs.
-            let cut_short =
-                [r#"group "billing": "#, "group offsets here are old or missing, because ", ""]
-                    .map(|it| local(&format!("warning: {it}source broker old-1:9092: ")));
+            // A sync that meets the killed source leaves a warning: about the group, about all groups, or about ACLs.
+            let cut_short = [
+                r#"group "billing": "#,
+                "group offsets here are old or missing, because ",
+                "cannot list groups: ",
+                "cannot copy ACLs: ",
+            ]
+            .map(|it| local(&format!("warning: {it}source broker old-1:9092: ")));
             let is_due = |it: &&str| {
                 !(it.starts_with("waiting:")
                     || line.contains("failover")

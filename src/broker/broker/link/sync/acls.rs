@@ -83,7 +83,7 @@ pub(in crate::broker::link) async fn planned_acls(
 pub(super) async fn sync(pass: &Pass<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     if let Err(refusal) = copy(pass, &mut notes).await {
-        notes.push(Subject::Link.problem(refusal.message));
+        notes.push(Subject::Link.problem(format!("cannot copy ACLs: {}", refusal.message)));
     }
     notes
 }

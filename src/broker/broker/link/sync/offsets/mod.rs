@@ -268,7 +268,11 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
     let mut held =
         Held { groups: Vec::new(), ends: Ends::new(), read_ms: time::wall_ms(), notes: Vec::new() };
     let (mut groups, failures) = pass.source.groups(pass.layout).await;
-    held.notes.extend(failures.into_iter().map(|it| Subject::Link.problem(it.message)));
+    held.notes.extend(
+        failures
+            .into_iter()
+            .map(|it| Subject::Link.problem(format!("cannot list groups: {}", it.message))),
+    );
     // A command also learns which groups are left out.
     groups.retain(|it| pass.wanted.is_some() || pass.link.options.has_group(&it.name));
     // While a coordinator moves, two brokers can list its groups.
