@@ -12,7 +12,7 @@ use crate::protocol::ErrorCode;
 use crate::security::acl::AclSettings;
 use crate::service::review::{Concern, Review};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::text::nodes;
+use crate::types::text::{count, nodes};
 
 /// The most ACLs that the controller removes in one request.
 const REMOVALS_MAX: usize = 10_000;
@@ -24,6 +24,9 @@ pub struct AclChange {
     pub changed: bool,
     #[serde(skip)]
     pub review: Review,
+    /// What a removal was asked to match.
+    #[serde(skip)]
+    filters: Vec<AclFilter>,
 }
 
 /// Whether it takes access away if `acls` begin to apply, by a change that has this `review`.
@@ -42,9 +45,9 @@ impl ClusterService {
         context: &RequestContext,
         filters: &[AclFilter],
     ) -> Result<Vec<AclBinding>> {
-        let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let mut acls =
-            self.name_open_brokers(context, admin.describe_acls(AclFilter::ANY).await).await?;
+        self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
+        let all = self.source.acls(context, !self.policy.allows_all()).await;
+        let mut acls = self.name_open_brokers(context, all).await?;
         acls.retain(|acl| filters.iter().any(|filter| filter.matches(acl)));
         acls.sort();
         Ok(acls)
@@ -82,7 +85,7 @@ impl ClusterService {
                 self.confirm_revocation(context).await?;
             }
         }
-        Ok(AclChange { changed: !dry_run && !acls.is_empty(), acls, review })
+        Ok(AclChange { changed: !dry_run && !acls.is_empty(), acls, review, filters: Vec::new() })
     }
 
     /// Plans the removal of the ACLs that match `filters`, with warnings about its effects. Changes nothing.
@@ -103,7 +106,12 @@ impl ClusterService {
                 .into_values()
                 .collect();
         }
-        Ok(AclChange { acls: acls.into_iter().collect(), changed: false, review })
+        Ok(AclChange {
+            acls: acls.into_iter().collect(),
+            changed: false,
+            review,
+            filters: filters.to_vec(),
+        })
     }
 
     /// Removes exactly the ACLs of the plan, and none that was added since.
@@ -114,6 +122,15 @@ impl ClusterService {
     ) -> Result<AclChange> {
         self.delete_acls(context, &plan.acls).await?;
         self.confirm_revocation(context).await?;
+        // The plan may be that of a node whose metadata was behind. Now every node has caught up.
+        let left = self.list_acls(context, &plan.filters).await?;
+        if !left.is_empty() {
+            let (removed, left) = (count(plan.acls.len(), "ACL"), left.len());
+            let message = format!(
+                "removed {removed}, but the ACLs changed meanwhile, and {left} more match; repeat the removal"
+            );
+            return Err(refused(ErrorCode::RequestTimedOut, message));
+        }
         Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
     }
 

@@ -19,6 +19,7 @@ use crate::controller::{
     ControllerReply, ControllerRequest, Refusal, SecurityReply, SecurityRequest,
 };
 use crate::metadata::Explanation;
+use crate::metadata::security::{AclBinding, AclFilter};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{BrokerView, QuorumStatus};
@@ -93,6 +94,20 @@ impl Source {
             Self::Local { service, .. } => {
                 Ok(service.submit(context, request, CHANGE_TIMEOUT).await?)
             }
+        }
+    }
+
+    /// All ACLs. A node that has an authorizer lists its own, because another broker may lack what it has just changed.
+    pub(super) async fn acls(
+        &self,
+        context: &RequestContext,
+        has_authorizer: bool,
+    ) -> Result<Vec<AclBinding>> {
+        match self {
+            Self::Local { service, .. } if has_authorizer => {
+                Ok(service.describe_acls(context, &AclFilter::ANY)?)
+            }
+            _ => self.admin().await?.describe_acls(AclFilter::ANY).await,
         }
     }
 

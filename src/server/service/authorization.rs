@@ -189,7 +189,7 @@ impl Policy {
 
     /// Returns true if the node has no authorizer, so that callers can skip work that only prepares an
     /// authorization check.
-    pub(crate) fn allows_all(&self) -> bool {
+    pub fn allows_all(&self) -> bool {
         self.authorizer.is_none()
     }
 }
