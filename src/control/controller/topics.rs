@@ -13,6 +13,7 @@ use super::{
 };
 use crate::metadata::config::validate_topic;
 use crate::metadata::wanted_factor::WantedFactor;
+use crate::metadata::{Absence, AbsenceReason};
 use crate::metadata::{
     LeaderRecovery, MetadataImage, MetadataRecord, PartitionImage, PartitionRecord, TopicImage,
     TopicRecord,
@@ -56,13 +57,17 @@ pub(super) fn create_within<'a>(
 }
 
 /// Refuses, with a retriable error, topics whose default replication factor would be higher once the `starting` brokers
-/// have registered.
+/// have registered, and all topics until the first broker is ready.
 pub(super) fn await_brokers(
     image: &MetadataImage,
     defaults: &ClusterDefaults,
     starting: &BTreeSet<NodeId>,
     topics: &[CreatableTopic],
 ) -> Result<(), Refusal> {
+    let has_just_registered = |it: &Absence| it.reason == AbsenceReason::Registered;
+    if image.brokers.values().all(|it| it.fenced) && image.absences.values().any(has_just_registered) {
+        return refuse(ErrorCode::NotEnoughReplicas, "the brokers are still starting; retry once one is ready");
+    }
     let missing: Vec<_> =
         starting.iter().copied().filter(|id| image.broker(*id).is_none()).collect();
     let is_automatic = |topic: &CreatableTopic| {

@@ -29,6 +29,17 @@ fn assigned(replicas: &[(i32, &[i32])]) -> CreatableTopic {
 }
 
 #[test]
+fn a_topic_can_be_tried_again_while_the_first_broker_is_registered_but_not_ready() {
+    let mut world = World::new(0);
+    world.register(1, 0, crate::types::BrokerEpoch::NONE).unwrap();
+    let request = || ControllerRequest::CreateTopics { topics: vec![creatable("t", 1)], validate_only: false };
+    assert_eq!(world.refused(request()), ErrorCode::NotEnoughReplicas);
+    world.unfence(1).unwrap();
+    world.call(request()).unwrap();
+    assert!(world.image.topic("t").is_some());
+}
+
+#[test]
 fn a_topic_is_topic_configs_and_partitions_in_that_order() {
     let mut world = World::new(3);
     let mut topic = assigned(&[(0, &[3, 1]), (1, &[1, 2])]);
