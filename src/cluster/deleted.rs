@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -16,7 +17,9 @@ use crate::controller::envelope::Request;
 use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::protocol::ErrorCode;
 use crate::service::RequestContext;
-use crate::service::deleted_topics::{DeletedTopics, ListDeletedTopics, MeasureDeletedTopics};
+use crate::service::deleted_topics::{
+    DeletedTopics, ListDeletedTopics, MeasureDeletedTopics, WHILE_PROTECTED,
+};
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
 use crate::service::review::{Concern, Intent, Review};
 use crate::types::text::count;
@@ -24,6 +27,8 @@ use crate::types::{TimestampMs, TopicId};
 
 /// The most candidates that an error names.
 const NAMED_MAX: usize = 10;
+/// The most requests that are under way at a time.
+const BATCH_MAX: usize = 500;
 /// How long an undelete waits for the coordinators to describe the running groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -37,8 +42,8 @@ pub struct DeletedTopic {
     pub partition_count: usize,
     pub deleted_by: String,
     pub deleted_ms: TimestampMs,
-    /// When it is purged, unless its space is needed earlier.
-    pub purge_ms: TimestampMs,
+    /// When it is purged, unless its space is needed earlier. Null while a protection covers its name.
+    pub purge_ms: Option<TimestampMs>,
     /// The bytes of one copy on the brokers' disks. Null if a leader did not report, or if it was not asked for.
     pub size_bytes: Option<u64>,
 }
@@ -165,7 +170,7 @@ impl ClusterService {
             partition_count,
             deleted_by: row.principal,
             deleted_ms: row.deleted_ms,
-            purge_ms: row.purge_ms,
+            purge_ms: Some(row.purge_ms).filter(|it| *it != WHILE_PROTECTED),
             size_bytes: None,
         });
         Ok(DeletedList { window_ms, topics: topics.collect(), may_undelete_any })
@@ -360,21 +365,31 @@ impl ClusterService {
         }
     }
 
-    /// Submits `requests` in order, and stops at the first that fails.
+    /// Submits `requests`, many at a time, so that the controller and the brokers take them in batches. After a failure
+    /// no further one is begun.
     async fn submit_each<R: Request>(
         &self,
         context: &RequestContext,
         requests: &[R],
     ) -> Result<()> {
-        for (done, request) in requests.iter().enumerate() {
-            let submitted = self.source.request(context, request).await;
-            submitted.map_err(|error| match done {
-                1.. if request.is_change() => {
-                    let progress = format!("{done} of {} topics were done; `kontiki topic list --deleted` shows the rest", requests.len());
-                    with_progress(error, &progress)
-                }
-                _ => error,
-            })?;
+        let mut done = 0;
+        for batch in requests.chunks(BATCH_MAX) {
+            let mut submitted = Vec::new();
+            for request in batch {
+                submitted.push(Box::pin(self.source.request(context, request)));
+            }
+            let results = join_all(submitted).await;
+            done += results.iter().filter(|it| it.is_ok()).count();
+            let Some(error) = results.into_iter().find_map(Result::err) else { continue };
+            let progress = format!(
+                "{done} of {} topics were done; `kontiki topic list --deleted` shows the rest",
+                requests.len()
+            );
+            return Err(if done > 0 && batch[0].is_change() {
+                with_progress(error, &progress)
+            } else {
+                error
+            });
         }
         Ok(())
     }

@@ -9,9 +9,10 @@ use super::preflight::after_deleting;
 use super::source::Source;
 use super::{ClusterService, Error, Result, refused};
 use crate::controller::deleted::is_kept;
+use crate::metadata::deleted::UNDELETE_WINDOW;
 use crate::protocol::ErrorCode;
 use crate::service::RequestContext;
-use crate::service::review::{Intent, Review};
+use crate::service::review::{Concern, Intent, Review};
 use crate::types::{TimestampMs, TopicId};
 
 #[derive(Debug, Clone)]
@@ -62,15 +63,25 @@ impl ClusterService {
         let review = Box::pin(self.review_deletion(context, &request.names));
         let (plans, checked) = join(review, self.check_deletions(context, request.clone())).await;
         let checked = checked?;
-        let review = Review::from_iter(
+        let purged =
+            Vec::from_iter(plans.iter().filter(|it| it.is_final).map(|it| it.name.clone()));
+        let mut review = Review::from_iter(
             plans.into_iter().map(|it| if request.permanent { it.for_good() } else { it.review }),
         );
-        let deletion = match intent.obstacle(&review) {
+        let keeps_none =
+            !request.permanent && checked.0.window_ms == 0 && !checked.0.found.is_empty();
+        review.add(
+            Concern::Warning,
+            keeps_none
+                .then(|| format!("a deletion cannot be undone, because {UNDELETE_WINDOW} is 0")),
+        );
+        let mut deletion = match intent.obstacle(&review) {
             None => self.delete_checked(context, &request, checked).await?,
             Some(_) => {
                 self.delete_topics(context, DeleteRequest { dry_run: true, ..request }).await?
             }
         };
+        deletion.kept.retain(|it| !purged.contains(it));
         Ok((deletion, review))
     }
 

@@ -155,6 +155,8 @@ pub(super) struct ControllerLoop {
     pub(super) next_balance: Instant,
     /// When the running operation takes its next step.
     pub(super) next_advance: Instant,
+    /// When deleted topics are looked at next.
+    pub(super) next_purge: Instant,
     /// When it may hand over again for a fault of its own.
     pub(super) next_handover: Instant,
     /// When decommissioned learners that are silent leave the quorum.
@@ -193,6 +195,7 @@ impl ControllerLoop {
             elected: now,
             next_balance: now,
             next_advance: now,
+            next_purge: now,
             next_handover: now,
             removal_due: None,
             last_sign: None,

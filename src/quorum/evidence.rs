@@ -97,6 +97,7 @@ impl ControllerLoop {
         self.execute(effects);
         self.tend_voters();
         self.tend_operation(now);
+        self.tend_purges(now);
         if let Some(interval) = self.tools.balance
             && now >= self.next_balance
         {

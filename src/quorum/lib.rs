@@ -39,6 +39,7 @@ mod peer_directory;
 mod permissions;
 mod planning;
 mod propose;
+mod purges;
 pub mod raft;
 mod recent_writes;
 pub mod recover;

@@ -24,6 +24,7 @@ mod power;
 // Saturates the machine for as long as it is told: `make quiet-run`.
 #[cfg(feature = "long-tests")]
 mod quiet;
+mod relief;
 mod set_aside;
 
 /// These tests are never skipped.

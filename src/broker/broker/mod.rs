@@ -16,6 +16,7 @@ mod admin;
 pub mod client_metrics;
 #[cfg(test)]
 mod cluster_test;
+mod bridge_8;
 pub mod cold_read;
 pub mod conditions;
 mod config;
@@ -23,7 +24,6 @@ pub mod contents;
 mod control_plane;
 mod coordinator;
 mod deferred;
-mod deleted;
 mod deletions;
 mod describe;
 pub mod disk_watch;
@@ -46,7 +46,8 @@ mod purgatory;
 mod quotas;
 mod reconciler;
 mod registry;
-mod retention_delay;
+mod relief;
+mod renames;
 mod salvage;
 pub mod schemas;
 mod serving;
@@ -135,6 +136,7 @@ pub struct Broker {
     tiering: Arc<tier::Tiering>,
     schemas: schemas::Schemas,
     marker_demands: Demands,
+    relief: relief::Attempts,
     completions: Completions,
     config: BrokerConfig,
     live_settings: watch::Receiver<settings::live::LiveSettings>,

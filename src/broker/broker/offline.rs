@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::control_plane::ControlPlane;
-use super::deleted::Unrenamed;
+use super::renames::Unrenamed;
 use super::publication::Publication;
 use super::salvage::Closed;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, ReportOfflineRequest};

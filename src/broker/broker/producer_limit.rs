@@ -1,4 +1,4 @@
-//! `max.broker.producer.ids`: bounds the idempotent-producer state of all replicas on this broker.
+//! `max.broker.producer.ids`: bounds the idempotent-producer state of the replicas of live topics on this broker.
 //!
 //! A leader counts a producer against the limit at its first batch in a partition. Followers must accept what their
 //! leader wrote, and expiry, truncation and deletion remove producer state, so a task recounts all replicas
@@ -14,6 +14,7 @@ use super::disk_watch;
 use super::metrics::Metrics;
 use super::partition::Partition;
 use super::registry::Registry;
+use crate::metadata::deleted::is_hidden;
 use crate::record::BatchHeader;
 use crate::types::quota::{Exceeded, Quota};
 #[cfg(feature = "simulation")]
@@ -42,16 +43,22 @@ pub(super) fn admit(quota: &Quota, partition: &Partition, batch: &[u8]) -> Resul
 /// Recounts the producer ids of all replicas periodically, until the broker is gone. Also expires the producers of
 /// partitions that receive no writes.
 pub(super) async fn keep_counted(quota: Arc<Quota>, registry: Weak<Registry>, metrics: Metrics) {
-    let mut counted_at = None;
+    // The producers of deleted topics must expire too, and count again after an undelete.
+    let (mut counted_at, mut has_hidden) = (None, false);
     while let Some(partitions) = registry.upgrade().map(|registry| registry.all()) {
         let replicas = partitions.len() as u64;
         let activity =
             (replicas, metrics.produced_batches.get(), metrics.replicated_in_bytes.get());
         let before = quota.used();
-        if counted_at.replace(activity) != Some(activity) || before > 0 {
+        if counted_at.replace(activity) != Some(activity) || before > 0 || has_hidden {
+            has_hidden = false;
             let mut actual = 0;
             for partition in partitions.values().cloned().collect::<Vec<_>>() {
-                actual += count(&partition).await;
+                let producers = count(&partition).await;
+                match is_hidden(&partition.name().topic) {
+                    true => has_hidden |= producers > 0,
+                    false => actual += producers,
+                }
                 consume_budget().await;
             }
             quota.correct(before, actual as u64);

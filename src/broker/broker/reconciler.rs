@@ -15,9 +15,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::bridge_8;
 use super::coordinator::Coordinators;
 use super::deferred::Deferred;
-use super::deleted::Renames;
+use super::renames::Renames;
 use super::deletions::{Deletions, Removal};
 use super::disk_watch;
 use super::link::{Links, role_of};
@@ -29,7 +30,6 @@ use super::offline::Offline;
 use super::partition::{Partition, PartitionEvents};
 use super::publication::Publication;
 use super::registry::Registry;
-use super::retention_delay;
 use super::salvage::{self, Salvages};
 use super::settings::live::SettingsFollower;
 use super::streams::isr_log::log_isr_changes;
@@ -155,7 +155,6 @@ impl Reconciler {
         self.follow_offline(&image);
         self.follow_configs(&delta, &image);
         self.follow_sync_quorums(&image);
-        retention_delay::follow_full_disks((&self.followed, &image), &delta, &self.registry);
         self.reconsider_isr(&delta.brokers, &image);
         if !held.is_empty() {
             let took = time::now().duration_since(started);
@@ -340,8 +339,7 @@ impl Reconciler {
             let log = match self.recovered.remove(id) {
                 Some(log) => {
                     log.set_tier(tier);
-                    retention_delay::on_open(&log, image);
-                    log.update_config(config);
+                    log.update_config(bridge_8::on_open(config, &log, image));
                     Ok(log)
                 }
                 None if self.offline.is_missing(*id, was_assigned) => {
@@ -351,7 +349,7 @@ impl Reconciler {
                 None => self.logs.create(&name, id.topic_id, config).inspect(|log| {
                     // A new partition has had no other configs.
                     if state.partition_epoch.0 > 0 {
-                        retention_delay::on_open(log, image);
+                        log.update_config(bridge_8::on_open(log.config(), log, image));
                     }
                 }),
             };
@@ -583,12 +581,12 @@ impl Reconciler {
             for (partition, _) in (0..).zip(&topic.partitions) {
                 let id = TopicIdPartition { topic_id: *topic_id, partition };
                 if let Some(partition) = self.registry.get(id) {
-                    partition.log().delay_expiry_by(&config);
+                    let config = bridge_8::on_change(config.clone(), partition.log(), image);
                     if partition.is_responsive() {
-                        partition.update_config(config.clone());
+                        partition.update_config(config);
                     } else {
                         // Retention must not go by the old configs when the disk responds again.
-                        partition.log().update_config(config.clone());
+                        partition.log().update_config(config);
                         self.deferred.configs.insert(*topic_id);
                     }
                 }

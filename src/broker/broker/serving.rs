@@ -399,7 +399,14 @@ impl Broker {
         entries: Vec<(TopicIdPartition, Offset)>,
         timeout: Duration,
     ) -> Vec<TrimResult> {
+        /// The time for the controller's answer, if the client allows less.
+        const CONFIRMATION_MIN: Duration = Duration::from_millis(500);
         let deadline = time::now() + timeout;
+        // A protection may be on its way.
+        if !entries.is_empty() && !self.catch_up_with_controller(timeout.max(CONFIRMATION_MIN)).await {
+            let message = "the active controller has not confirmed this broker's metadata, so nothing was deleted; see `kontiki cluster status`";
+            return entries.iter().map(|_| Err(PartitionError::new(ErrorCode::RequestTimedOut, message.to_owned()))).collect();
+        }
         let trim = |(id, offset): (TopicIdPartition, Offset)| {
             let (partition, image) = (self.find_partition(id)?, self.image());
             let topic = image.topic_by_id(id.topic_id).map_or("", |it| &it.name);

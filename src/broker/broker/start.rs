@@ -61,7 +61,9 @@ impl Broker {
             spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(schemas::follow(Arc::downgrade(&broker))));
-            spawn_on(&broker.data, boxed(super::deleted::keep_purging(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(super::relief::keep_room(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(super::transactions::write_kept_outcomes(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(super::usage::last_use::report_deleted(Arc::downgrade(&broker))));
             spawn_on(&broker.data, boxed(super::usage::last_use::keep_reported(Arc::downgrade(&broker))));
             spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
             if let Some(quotas) = broker.quotas.clone() {

@@ -262,7 +262,7 @@ impl<'a> Wiring<'a> {
             followed: Arc::default(),
             puts_off_repair: false,
             salvages: Salvages::default(),
-            renames: super::deleted::Renames::new(self.logs.clone(), self.offline.news.clone()),
+            renames: super::renames::Renames::new(self.logs.clone(), self.offline.news.clone()),
             deferred: Default::default(),
             deletions: Deletions::new(
                 self.logs.clone(),
@@ -320,6 +320,7 @@ impl<'a> Wiring<'a> {
             this,
             schemas: super::schemas::Schemas::default(),
             marker_demands: Demands::default(),
+            relief: Default::default(),
             completions: Completions::default(),
             config: config.clone(),
             live_settings,

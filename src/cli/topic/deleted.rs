@@ -103,7 +103,7 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
                 or_unknown(it.size_bytes.map(Size)),
                 utc(it.deleted_ms),
                 it.deleted_by.clone(),
-                utc(it.purge_ms),
+                it.purge_ms.map_or_else(|| "its protection is lifted".to_owned(), utc),
             ]
         });
         table(["name", "id", "size", "deleted", "by", "kept until"], rows)

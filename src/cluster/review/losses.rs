@@ -82,11 +82,6 @@ impl ClusterService {
                 return Some(format!("{UNCOUNTED}: this user may not describe the topic"));
             }
             ConfigResource::Topic(name) => topics.retain(|it| it.name == **name),
-            ConfigResource::Broker(id) => {
-                topics.retain(|it| {
-                    inherits(it) && it.partitions.iter().any(|it| it.replicas.contains(id))
-                });
-            }
             _ => topics.retain(|it| inherits(it)),
         }
         let only = if let ConfigResource::Topic(name) = resource { Some(&**name) } else { None };

@@ -1,5 +1,7 @@
 //! Reviews the deletion of topics and of subjects.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join;
 
 use super::victims::recent_users;
@@ -7,6 +9,7 @@ use super::{DRY_RUN_TIMEOUT, listed, within};
 use crate::ClusterService;
 use crate::contents::Survey;
 use crate::service::RequestContext;
+use crate::service::deleted_topics::ForeseePurges;
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
 use crate::service::review::{Concern, Review, names};
 use crate::types::text::count;
@@ -23,6 +26,8 @@ pub struct DeletionPlan {
     /// The records that go, as in `up to 5 records (1.2 kB)`.
     pub records: String,
     pub review: Review,
+    /// Whether a broker that is short of space would have the topic purged at once.
+    pub is_final: bool,
     is_empty: bool,
 }
 
@@ -30,7 +35,7 @@ impl DeletionPlan {
     /// The review of a deletion that cannot be undone.
     pub(crate) fn for_good(mut self) -> Review {
         let loss = format!("topic {} has {}, and cannot be undeleted", self.name, self.records);
-        self.review.add(Concern::Loss, (!self.is_empty).then_some(loss));
+        self.review.add(Concern::Loss, (!self.is_empty && !self.is_final).then_some(loss));
         self.review
     }
 }
@@ -51,11 +56,27 @@ impl ClusterService {
             partitions: topic.partitions.iter().cloned().map(PartitionView::from).collect(),
             consumers: None,
         }));
+        let mut short = BTreeMap::new();
         if !details.is_empty() {
-            Box::pin(self.add_details_from(context, survey, details.iter_mut().collect(), true))
-                .await;
+            let ids = topics.iter().filter_map(|name| Some(view.topics.get(name)?.topic_id));
+            let (call, mut brokers) = (ForeseePurges(ids.collect()), survey.clone());
+            let adding = Box::pin(self.add_details_from(
+                context,
+                survey,
+                details.iter_mut().collect(),
+                true,
+            ));
+            (short, ()) = join(Box::pin(brokers.ask(call)), adding).await;
         }
         let mut plans = Vec::from_iter(details.into_iter().map(plan_deletion));
+        for plan in &mut plans {
+            let id = view.topics.get(&plan.name).map(|it| it.topic_id);
+            let broker = short.iter().find(|(_, purged)| id.is_some_and(|id| purged.contains(&id)));
+            plan.is_final = broker.is_some();
+            plan.review.add(Concern::Loss, broker.map(|(broker, _)| {
+                format!("topic {} cannot be undeleted: broker {broker} is short of disk space, so it is purged at once", plan.name)
+            }));
+        }
         for name in topics.iter().filter(|it| !view.topics.contains_key(*it)) {
             let mut review = names::deleted_topic(name);
             review.add(
@@ -66,6 +87,7 @@ impl ClusterService {
                 name: name.clone(),
                 records: "its records".to_owned(),
                 review,
+                is_final: false,
                 is_empty: is_known,
             });
         }
@@ -135,5 +157,11 @@ pub(crate) fn plan_deletion(TopicDetail { summary, consumers, .. }: TopicDetail)
             used.unknown.map(|it| format!("topic {name} may have further users: {it}")),
         );
     }
-    DeletionPlan { name, records, review, is_empty: contents.record_count == Some(0) }
+    DeletionPlan {
+        name,
+        records,
+        review,
+        is_final: false,
+        is_empty: contents.record_count == Some(0),
+    }
 }

@@ -25,8 +25,8 @@ use super::{
     ReportOfflineRequest, StopCheck, link,
 };
 use crate::codec;
-use crate::metadata::OfflineImage;
 use crate::metadata::format::level_8;
+use crate::metadata::{MetadataImage, OfflineImage};
 use crate::protocol::envelope::{Form, Message, Sealed};
 use crate::types::{BrokerEpoch, ConfigResource, NodeId};
 
@@ -52,6 +52,24 @@ fn convert_resources(
             change.resource = converted;
         }
     }
+}
+
+/// The `images` as each broker of release 0.4.0 reads them, which applies its own dynamic defaults whatever the others
+/// have. Empty from level 9 on, and if no broker has such defaults.
+pub(super) fn unfolded(images: [&MetadataImage; 2]) -> Vec<[MetadataImage; 2]> {
+    let brokers = Vec::from_iter(images[0].brokers.keys().map(|it| ConfigResource::Broker(*it)));
+    let has_own = |broker| images.iter().any(|it| it.configs.contains_key(broker));
+    if images[0].form() == Form::Current || !brokers.iter().any(has_own) {
+        return Vec::new();
+    }
+    let as_read_by = |broker: &ConfigResource, image: &MetadataImage| {
+        let mut view = image.clone();
+        brokers.iter().for_each(|it| _ = view.configs.remove(it));
+        let own = image.configs.get(broker).cloned().unwrap_or_default();
+        view.configs.entry(ConfigResource::Cluster).or_default().extend(own);
+        view
+    };
+    brokers.iter().map(|broker| images.map(|image| as_read_by(broker, image))).collect()
 }
 
 pub fn write_call(call: &ControllerCall, form: Form) -> Cow<'_, ControllerCall> {

@@ -30,6 +30,7 @@ pub(super) fn alter(
     let mut results = Vec::with_capacity(changes.len());
     for change in changes {
         results.push(alter_resource(&after, change).and_then(|made| {
+            check_own_defaults(&after, &made)?;
             super::protection::check_configs(&after, &made)?;
             super::topic_limits::check_configs(&after, &made)?;
             // Later changes of the request see earlier ones.
@@ -265,6 +266,18 @@ pub(super) fn check_order<'a>(
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())
+}
+
+/// Refuses the config changes `records` of one broker if they set a default of retention that would have no effect.
+fn check_own_defaults(image: &MetadataImage, records: &[MetadataRecord]) -> Result<(), Refusal> {
+    let Some(ConfigResource::Broker(node_id)) = super::protection::resource_changed_in(records) else { return Ok(()) };
+    let after = super::protection::with_records(image, records)?;
+    records.iter().try_for_each(|record| match record {
+        MetadataRecord::Config { key, .. } => {
+            after.check_in_force(key, *node_id).map_err(|it| Refusal::new(ErrorCode::InvalidConfig, it.0))
+        }
+        _ => Ok(()),
+    })
 }
 
 /// A broker that registers or is unregistered can change the static defaults that elections and compaction depend on.

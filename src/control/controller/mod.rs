@@ -48,6 +48,7 @@ pub mod reasons;
 mod reassignment;
 pub use self::reassignment::awaited_replicas;
 mod request;
+pub mod retention_wait;
 pub mod roles;
 mod security;
 #[cfg(test)]

@@ -189,9 +189,6 @@ pub(super) fn check_configs(
         _ => Vec::from_iter(rows.keys()),
     };
     let after = with_records(image, records)?;
-    // Any broker can get a replica later.
-    let own = image.brokers_with_own_defaults().chain(after.brokers_with_own_defaults());
-    let nodes = BTreeSet::from_iter(own.chain([NodeId::NONE]));
     let live = BTreeSet::from_iter(scopes.iter().flat_map(|it| image.topics_in(it)));
     // A default also applies to deleted topics, which are protected by their former names.
     let deleted = if matches!(resource, ConfigResource::Topic(_)) {
@@ -201,20 +198,24 @@ pub(super) fn check_configs(
     };
     let deleted = deleted.iter().map(|(topic, row)| (&*topic.name, row.name.as_str()));
     let deleted = deleted.filter(|(_, name)| !image.protections_of(name).is_empty());
-    for (topic, name) in live.into_iter().map(|it| (it, it)).chain(deleted) {
-        for node in &nodes {
-            let [old, new] = [image, &after].map(|it| it.configured_settings(topic, *node));
-            let action = match RetentionRules::of(&old).loosened_key(&RetentionRules::of(&new)) {
-                _ if old.tier.is_enabled && !new.tier.is_enabled => {
-                    "turn off tiering of".to_owned()
-                }
-                Some("cleanup.policy") => "change cleanup.policy of".to_owned(),
-                Some(key) => format!("lower {key} of"),
-                None => continue,
-            };
-            let action = if topic == name { action } else { format!("{action} deleted") };
-            check(image, &action, name)?;
-        }
+    let topics = Vec::from_iter(live.into_iter().map(|it| (it, it)).chain(deleted));
+    check_kept([image, &after], &topics)?;
+    let of_old_brokers = super::bridge_8::unfolded([image, &after]);
+    of_old_brokers.iter().try_for_each(|views| check_kept(views.each_ref(), &topics))
+}
+
+/// Refuses if one of `topics`, each with the name that protects it, keeps less in `after` than in `image`.
+fn check_kept([image, after]: [&MetadataImage; 2], topics: &[(&str, &str)]) -> Result<(), Refusal> {
+    for &(topic, name) in topics {
+        let [old, new] = [image, after].map(|it| it.configured_settings(topic, NodeId::NONE));
+        let action = match RetentionRules::of(&old).loosened_key(&RetentionRules::of(&new)) {
+            _ if old.tier.is_enabled && !new.tier.is_enabled => "turn off tiering of".to_owned(),
+            Some("cleanup.policy") => "change cleanup.policy of".to_owned(),
+            Some(key) => format!("lower {key} of"),
+            None => continue,
+        };
+        let action = if topic == name { action } else { format!("{action} deleted") };
+        check(image, &action, name)?;
     }
     Ok(())
 }
@@ -268,7 +269,8 @@ mod tests {
             (&a, "retention.bytes=1000000", Some("retention.bytes")),
             (&a, "cleanup.policy=compact,delete", Some("cleanup.policy")),
             (&all, "log.retention.ms=1", Some("retention.ms")),
-            (&two, "log.retention.bytes=1", Some("retention.bytes")),
+            (&two, "log.cleaner.delete.retention.ms=100000000", None),
+            (&two, "log.cleaner.delete.retention.ms", Some("delete.retention.ms")),
             (&all, "log.cleanup.policy=compact", Some("cleanup.policy")),
             (&a, "retention.ms=604800000", None),
             (&a, "retention.ms", None),
@@ -292,6 +294,20 @@ mod tests {
                 assert!(message.contains(&format!(" {key} of topic prod.")), "{message}");
                 assert!(message.contains("`kontiki topic unprotect --prefix prod.`"), "{message}");
             }
+        }
+    }
+
+    #[test]
+    fn at_level_8_a_longer_default_of_one_broker_excuses_no_shorter_one_of_the_others() {
+        for (level, is_refused) in [(8, true), (9, false)] {
+            let mut world = world();
+            world.image.features.insert(crate::metadata::FORMAT_FEATURE.to_owned(), level);
+            protect(&mut world, Scope::Prefix("prod.".to_owned()));
+            alter(&mut world, &ConfigResource::Broker(NodeId(2)), "log.retention.ms=-1").unwrap();
+            assert_eq!(
+                alter(&mut world, &ConfigResource::Cluster, "log.retention.ms=1").is_err(),
+                is_refused
+            );
         }
     }
 

@@ -7,9 +7,11 @@ use super::request::refuse;
 use super::sweep::Sweep;
 use super::topic_limits::check_move;
 use super::{ControllerReply, Decision, Reassignment, Refusal};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
+use crate::metadata::former_order::FormerOrder;
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, TopicImage};
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Form;
 use crate::types::repeats::repeated;
 use crate::types::{NodeId, TopicIdPartition};
 
@@ -36,9 +38,46 @@ pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decisio
         }
         results.push(decided.map(|record| records.extend(record)));
     }
-    records.extend(lowered.into_iter().filter_map(|it| WantedFactor::remove(image, it)));
+    records.extend(note_orders(image, &records));
+    records.extend(lowered.into_iter().filter_map(|it| image.row_removal::<WantedFactor>(&it)));
     let reply = Ok(ControllerReply::Reassign { results, index: image.index });
     Decision { records, reply }
+}
+
+/// The records that keep the order of the replicas that `changes` begin to move, and forget that of ended moves.
+pub(super) fn note_orders(image: &MetadataImage, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
+    if changes.is_empty() || image.form() != Form::Current {
+        return Vec::new();
+    }
+    let rows = image.rows::<FormerOrder>();
+    let ended = rows.keys().filter(|id| image.partition(*id).is_none_or(|it| !it.is_moving()));
+    let begun = changes.iter().filter_map(|record| {
+        let MetadataRecord::PartitionChange(change) = record else { return None };
+        let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition };
+        let order = former_order(image, id, image.partition(id)?);
+        let is_lost = change.state.is_moving() && without(&change.state.replicas, &change.state.adding) != order;
+        is_lost.then(|| MetadataRecord::put_row(&id, &FormerOrder(order)))
+    });
+    ended.map(|id| MetadataRecord::remove_row::<FormerOrder>(&id)).chain(begun).collect()
+}
+
+/// The replicas that a partition had before its move, in the order that they had.
+fn former_order(image: &MetadataImage, id: TopicIdPartition, state: &PartitionImage) -> Vec<NodeId> {
+    let mut replicas = without(&state.replicas, &state.adding);
+    if let Some(FormerOrder(order)) = image.rows().get(&id).filter(|_| state.is_moving()) {
+        replicas.sort_by_key(|node| order.iter().position(|it| it == node).unwrap_or(order.len()));
+    }
+    replicas
+}
+
+/// The records that cancel the moves of a topic and lift its throttle. A move whose new replicas are needed goes on.
+pub(super) fn cancel_all(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let moving = Vec::from_iter(topic.partition_ids().filter(|id| image.partition(*id).is_some_and(|it| it.is_moving())));
+    if moving.is_empty() {
+        return Vec::new();
+    }
+    let cancel = |&partition| reassign_one(image, &Reassignment { partition, replicas: None }).ok()?;
+    moving.iter().filter_map(cancel).chain(super::throttles::lifted(image, topic)).collect()
 }
 
 pub(super) fn reassign_one(
@@ -52,7 +91,7 @@ pub(super) fn reassign_one(
     };
     let wanted = match &asked.replicas {
         Some(target) => start(image, old, target)?,
-        None => cancel(old)?,
+        None => cancel(old, former_order(image, id, old))?,
     };
     super::tier::check_new_replicas(image, &topic.name, &without(&wanted.replicas, &old.replicas))?;
     let min_isr = image.min_isr(&topic.name);
@@ -118,12 +157,12 @@ fn start(
     })
 }
 
-fn cancel(old: &PartitionImage) -> Result<PartitionImage, Refusal> {
+fn cancel(old: &PartitionImage, replicas: Vec<NodeId>) -> Result<PartitionImage, Refusal> {
     if !old.is_moving() {
         return refuse(ErrorCode::NoReassignmentInProgress, "no reassignment is in progress");
     }
     Ok(PartitionImage {
-        replicas: without(&old.replicas, &old.adding),
+        replicas,
         adding: Vec::new(),
         removing: Vec::new(),
         ..old.clone()

@@ -152,7 +152,7 @@ fn may_be_split(record: &MetadataRecord) -> bool {
             | MetadataRecord::Config { .. }
             | MetadataRecord::Offline { .. }
             | MetadataRecord::Answer { .. }
-    )
+    ) || record.changes_row::<crate::metadata::former_order::FormerOrder>()
 }
 
 /// The active brokers that have a replica of a leaderless partition. If a decision was interrupted between two batches,

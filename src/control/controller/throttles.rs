@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::brokers::provisional_index;
 use super::{ConfigChange, Reassignment};
 use crate::metadata::config::{KEEP_THROTTLE, THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::types::gather::Gather;
 use crate::types::{ConfigResource, TopicId, TopicIdPartition};
 
@@ -103,6 +103,20 @@ pub(super) fn released(image: &MetadataImage, ids: &[TopicIdPartition]) -> Vec<M
             }
         }
     }
+    with_rates(image, cleared)
+}
+
+/// The records that remove the throttle lists of a topic, whoever has set them.
+pub(super) fn lifted(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
+    let configs = image.topic_configs(&topic.name);
+    let keys = THROTTLED_REPLICAS.into_iter().filter(|key| configs.is_some_and(|it| it.contains_key(*key)));
+    let lists = keys.map(|key| (ConfigResource::Topic(topic.name.clone()), key.to_owned()));
+    let mark = is_kept(image, &topic.name).then(|| (ConfigResource::KeptThrottles, topic.name.to_string()));
+    with_rates(image, lists.chain(mark).map(|(resource, key)| MetadataRecord::Config { resource, key, value: None }).collect())
+}
+
+/// Adds the records that remove the rates, if nothing is throttled once the lists are `cleared`.
+fn with_rates(image: &MetadataImage, mut cleared: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
     if !cleared.is_empty() && nothing_is_throttled(image, &cleared) {
         for (resource, configs) in image.configs.iter().filter(|it| *it.0 != ConfigResource::KeptThrottles) {
             for key in THROTTLED_RATES.into_iter().filter(|key| configs.contains_key(*key)) {

@@ -1,5 +1,5 @@
-//! Rows that the controller adds to a change of configs or quotas: the values that it replaces, and the time at which
-//! retention last changed.
+//! Rows that the controller adds to a change of configs or quotas: the values that it replaces, and the wait of a
+//! shorter retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::config::retention::is_retention_key;
 use super::envelope::Row;
+use super::link::MirrorTopic;
+use super::protection::Protection;
 use super::security::{QuotaValues, SecurityRecord};
 use super::{MetadataImage, MetadataRecord};
-use crate::protocol::envelope::{Message, Schema};
+use crate::protocol::envelope::{Form, Message, Schema};
 use crate::types::{ConfigResource, TimestampMs, settings};
 
 /// How much of a config value the metadata history shows.
@@ -40,8 +42,9 @@ impl Row for OldValues {
     }
 }
 
-/// When a config that decides on retention or compaction last changed, for any topic. A broker that opens a replica
-/// soon afterwards does not know the previous value, so it delays all deletions from that replica.
+/// When a config that decides on retention or compaction last changed, for any topic. It is written at format level 8,
+/// which has no [`RetentionWaits`](super::retention_wait::RetentionWaits). A broker that opens a replica soon
+/// afterwards does not know the previous value, so it delays all deletions from that replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionChanged(pub TimestampMs);
 
@@ -66,8 +69,14 @@ pub(crate) fn may_have_notes(records: &[MetadataRecord]) -> bool {
                 | MetadataRecord::Security(SecurityRecord::Quota { .. })
                 | MetadataRecord::RegisterBroker(_)
                 | MetadataRecord::UnregisterBroker { .. }
-        )
+                | MetadataRecord::FeatureLevel { .. }
+        ) || concerns_mirrors(record)
     })
+}
+
+/// Whether the record can change the retention that a cluster link imposes on a mirror topic.
+fn concerns_mirrors(record: &MetadataRecord) -> bool {
+    record.changes_row::<MirrorTopic>() || record.changes_row::<Protection>()
 }
 
 /// The records to append to the `records` of a request, which lead from the image `before` to `after`.
@@ -103,7 +112,13 @@ pub(crate) fn notes(
         notes.push(MetadataRecord::put_row(&(), &OldValues(old)));
         notes.push(MetadataRecord::remove_row::<OldValues>(&()));
     }
-    if changes_retention && !before.topics.is_empty() {
+    if before.form() != after.form() {
+        notes.extend(super::retention_wait::from_level_8(after, now_ms));
+    } else if after.form() == Form::Current {
+        if changes_retention || records.iter().any(concerns_mirrors) {
+            notes.extend(super::retention_wait::records([before, after], now_ms));
+        }
+    } else if changes_retention && !before.topics.is_empty() {
         notes.push(MetadataRecord::put_row(&(), &RetentionChanged(now_ms.max(before.time_ms))));
     }
     notes

@@ -201,6 +201,11 @@ impl MetadataImage {
         all
     }
 
+    /// Whether a protection covers the former name of a deleted topic. Such a topic is not purged.
+    pub fn is_protected(&self, deletion: &SoftDeletion) -> bool {
+        !self.protections_of(&deletion.name).is_empty()
+    }
+
     /// The topics that were deleted under `name` and still exist; see [`FormerTopics`].
     pub fn former_topics(&self, name: &str) -> Vec<(TopicId, TimestampMs)> {
         let rows = self.rows::<FormerTopics>();

@@ -6,6 +6,7 @@ use imbl::ordmap::DiffItem;
 
 use super::link::MirrorTopic;
 use super::protection::Protection;
+use super::retention_wait::RetentionWaits;
 use super::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::types::{ConfigResource, NodeId, TopicId, TopicIdPartition};
 
@@ -48,7 +49,7 @@ impl MetadataDelta {
             let (topic_id, old, new) = sides(change);
             delta.push_partitions(topic_id, old.as_deref(), new.as_deref());
         }
-        delta.push_reconfigured(old, new);
+        delta.topics_reconfigured = Self::reconfigured(old, new);
         delta
     }
 
@@ -77,10 +78,12 @@ impl MetadataDelta {
         }
     }
 
-    fn push_reconfigured(&mut self, old: &MetadataImage, new: &MetadataImage) {
+    /// See [`MetadataDelta::topics_reconfigured`].
+    pub(super) fn reconfigured(old: &MetadataImage, new: &MetadataImage) -> Vec<TopicId> {
+        let mut topics = Vec::new();
         let survives = |id: &TopicId| old.topics.contains_key(id);
-        if !self.brokers.is_empty() && !old.has_same_agreed_defaults(new) {
-            self.topics_reconfigured.extend(new.topics.keys().copied().filter(survives));
+        if !old.brokers.ptr_eq(&new.brokers) && !old.has_same_agreed_defaults(new) {
+            topics.extend(new.topics.keys().copied().filter(survives));
         }
         for change in old.configs.diff(&new.configs) {
             let resource = match change {
@@ -90,25 +93,27 @@ impl MetadataDelta {
             match resource {
                 ConfigResource::Topic(name) => {
                     let id = new.any_topic(name).map(|topic| topic.topic_id).filter(survives);
-                    self.topics_reconfigured.extend(id);
+                    topics.extend(id);
                 }
                 ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) | ConfigResource::KeptThrottles => {}
                 // Which of them are defaults here, only this broker knows.
                 ConfigResource::Cluster | ConfigResource::Broker(_) => {
-                    self.topics_reconfigured.extend(new.topics.keys().copied().filter(survives));
+                    topics.extend(new.topics.keys().copied().filter(survives));
                 }
             }
         }
         if !old.tables.is_same(&new.tables) {
             let mirrors = new.rows::<MirrorTopic>().changes_since(&old.rows()).map(|(id, _)| id);
-            let kept = mirrors.filter(|id| new.topics.contains_key(id));
-            self.topics_reconfigured.extend(kept.filter(survives));
+            let waiting = new.rows::<RetentionWaits>().changes_since(&old.rows()).map(|(id, _)| id);
+            let kept = mirrors.chain(waiting).filter(|id| new.topics.contains_key(id));
+            topics.extend(kept.filter(survives));
             if !new.rows::<Protection>().is_same(&old.rows()) {
-                self.topics_reconfigured.extend(new.rows::<MirrorTopic>().keys().filter(survives));
+                topics.extend(new.rows::<MirrorTopic>().keys().filter(survives));
             }
         }
-        self.topics_reconfigured.sort_unstable();
-        self.topics_reconfigured.dedup();
+        topics.sort_unstable();
+        topics.dedup();
+        topics
     }
 }
 

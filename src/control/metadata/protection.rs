@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::MetadataImage;
 use super::envelope::Row;
 use crate::protocol::envelope::{Message, Schema};
-use crate::types::{ConfigResource, NodeId};
 
 /// The topics that a protection or a limit covers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -105,12 +104,5 @@ impl MetadataImage {
     pub fn topics_in<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = &'a str> {
         let names = self.topic_ids.range(std::sync::Arc::<str>::from(scope.name())..);
         names.map(|(name, _)| &**name).take_while(|name| scope.covers(name))
-    }
-
-    /// The brokers that have dynamic defaults of their own. On all others, a topic has the same retention as on
-    /// [`NodeId::NONE`].
-    pub(crate) fn brokers_with_own_defaults(&self) -> impl Iterator<Item = NodeId> {
-        let all = self.brokers.keys().copied();
-        all.filter(|id| self.configs.contains_key(&ConfigResource::Broker(*id)))
     }
 }

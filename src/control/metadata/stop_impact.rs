@@ -1,8 +1,9 @@
 //! What stopping one broker would do to the partitions.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::{MetadataImage, PartitionImage};
+use super::{MetadataImage, PartitionImage, TopicImage};
 use crate::types::{NodeId, TopicIdPartition};
 
 /// The effect of stopping one broker on the partitions that have it in their ISR.
@@ -21,7 +22,21 @@ pub struct StopImpact {
 impl MetadataImage {
     /// Iterates over the partitions of live topics, each with its state and the number of in-sync replicas that `acks=all` needs.
     pub fn with_min_isr(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage, usize)> {
-        self.live_topics().flat_map(|topic| {
+        self.partitions_of(self.live_topics())
+    }
+
+    /// As [`MetadataImage::with_min_isr`], with the partitions of deleted topics, which need working leaders too.
+    pub fn all_with_min_isr(
+        &self,
+    ) -> impl Iterator<Item = (TopicIdPartition, &PartitionImage, usize)> {
+        self.partitions_of(self.topics.values())
+    }
+
+    fn partitions_of<'a>(
+        &'a self,
+        topics: impl Iterator<Item = &'a Arc<TopicImage>>,
+    ) -> impl Iterator<Item = (TopicIdPartition, &'a PartitionImage, usize)> {
+        topics.flat_map(|topic| {
             let min_isr = self.min_isr(&topic.name);
             (0..).zip(&topic.partitions).map(move |(partition, state)| {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };

@@ -216,18 +216,15 @@ impl MetadataImage {
         Extent { partitions, factor, retention_ms, retention_key }
     }
 
-    /// The longest retention of the name `topic` on any broker, and the config that sets it. A topic that is only
+    /// The retention of the name `topic`, and the config that sets it. A topic that is only
     /// compacted keeps the last record of each key by design, so its retention is that of the overwritten records.
     pub(crate) fn longest_retention(&self, topic: &str) -> (i64, &'static str) {
-        let on = |node: NodeId| {
-            let settings = self.configured_settings(topic, node);
-            match (settings.cleanup_policy.delete, settings.cleanup_policy.compact) {
-                (true, _) if settings.retention_ms < 0 => (FOREVER, "retention.ms"),
-                (true, _) => (settings.retention_ms, "retention.ms"),
-                (false, true) => (settings.min_compaction_lag_ms, "min.compaction.lag.ms"),
-                (false, false) => (FOREVER, "cleanup.policy"),
-            }
-        };
-        self.brokers_with_own_defaults().map(on).fold(on(NodeId::NONE), Ord::max)
+        let settings = self.configured_settings(topic, NodeId::NONE);
+        match (settings.cleanup_policy.delete, settings.cleanup_policy.compact) {
+            (true, _) if settings.retention_ms < 0 => (FOREVER, "retention.ms"),
+            (true, _) => (settings.retention_ms, "retention.ms"),
+            (false, true) => (settings.min_compaction_lag_ms, "min.compaction.lag.ms"),
+            (false, false) => (FOREVER, "cleanup.policy"),
+        }
     }
 }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::MetadataImage;
 use super::envelope::Row;
-use super::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{TimestampMs, TopicId};
 
@@ -111,13 +111,6 @@ impl Row for TopicUse {
 
     fn describe(_: &MetadataImage, _: &TopicId, _: Option<&Self>) -> Option<String> {
         None
-    }
-}
-
-impl TopicUse {
-    /// The record that removes the topic's row, if it has one.
-    pub(crate) fn removal(image: &MetadataImage, topic_id: TopicId) -> Option<MetadataRecord> {
-        image.rows::<Self>().get(&topic_id).map(|_| MetadataRecord::remove_row::<Self>(&topic_id))
     }
 }
 

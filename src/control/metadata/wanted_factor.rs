@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::MetadataImage;
 use super::envelope::Row;
-use super::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::TopicId;
 
@@ -21,13 +21,6 @@ impl Row for WantedFactor {
 
     fn describe(_: &MetadataImage, _: &TopicId, _: Option<&Self>) -> Option<String> {
         None
-    }
-}
-
-impl WantedFactor {
-    /// The record that removes a topic's wanted replication factor. `None` if it has none.
-    pub(crate) fn remove(image: &MetadataImage, topic_id: TopicId) -> Option<MetadataRecord> {
-        image.rows::<Self>().get(&topic_id).map(|_| MetadataRecord::remove_row::<Self>(&topic_id))
     }
 }
 

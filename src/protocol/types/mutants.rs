@@ -153,6 +153,12 @@ pub enum Regression {
     VoteWhenStale,
     /// The controller keeps no trace of a loss.
     KeepNoLosses,
+    /// A replica whose disk is short of space applies a shorter retention without its wait.
+    EndWaitsAlone,
+    /// Each broker applies its own dynamic defaults of retention.
+    ObeyOwnRetention,
+    /// A transaction waits until a deleted topic has its marker.
+    AwaitDeletedTopics,
 }
 
 impl Regression {
@@ -203,6 +209,9 @@ impl Regression {
             Self::TrustOldAccess,
             Self::VoteWhenStale,
             Self::KeepNoLosses,
+            Self::EndWaitsAlone,
+            Self::ObeyOwnRetention,
+            Self::AwaitDeletedTopics,
         ]
         .into_iter()
     }

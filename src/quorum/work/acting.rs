@@ -18,7 +18,7 @@ use crate::membership::members::Planned;
 use crate::metadata::MetadataImage;
 use crate::types::log::{debug, info, warn};
 use crate::types::probes::mark;
-use crate::types::{NodeId, random, time};
+use crate::types::{NodeId, TimestampMs, random, time};
 
 /// The minimum time between two controller handovers by one node, in broker session timeouts. It limits the disruption
 /// if handovers do not help.
@@ -79,6 +79,12 @@ impl ControllerLoop {
     pub(crate) fn has_worked_for(&self, node: NodeId, length: Duration) -> bool {
         let term = self.tools.contacts.work.term.lock();
         term.as_ref().is_none_or(|it| it.judge.trusts(node, length, time::now() - it.began))
+    }
+
+    /// See [`Judge::agreed_ms`].
+    pub(crate) fn agreed_ms(&self, now: Instant) -> Option<TimestampMs> {
+        let term = self.tools.contacts.work.term.lock();
+        term.as_ref().and_then(|it| it.judge.agreed_ms(now - it.began))
     }
 
     pub(crate) fn judge_work(&mut self, now: Instant) {

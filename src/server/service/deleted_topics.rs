@@ -1,6 +1,6 @@
 //! Lists the deleted topics that can still be undeleted. A caller sees those whose former name it may describe.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,9 @@ use crate::metadata::deleted::{SoftDeletion, schema};
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::gather::Gather;
 use crate::types::{TimestampMs, TopicId};
+
+/// The deadline that the list gives a deleted topic which a protection keeps: the end of the year 9999.
+pub const WHILE_PROTECTED: TimestampMs = 253_402_214_400_000;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListDeletedTopics;
@@ -48,7 +51,10 @@ impl Service {
     pub fn deleted_topics(&self, context: &RequestContext) -> DeletedTopics {
         let (image, mut topics) = (self.node.image(), Vec::new());
         let may_undelete_any = self.allows(context, Alter, Resource::Cluster);
-        for (topic, row) in image.deleted_topics() {
+        for (topic, mut row) in image.deleted_topics() {
+            if image.is_protected(&row) {
+                row.purge_ms = WHILE_PROTECTED;
+            }
             if self.allows(context, Describe, Resource::Topic(&row.name)) {
                 topics.push((topic.topic_id, topic.partitions.len(), row));
             }
@@ -83,6 +89,36 @@ impl ClientCall for MeasureDeletedTopics {
     }
 }
 
+/// Asks a broker which of these live topics it would have purged for space at once, if they were deleted.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ForeseePurges(pub Vec<TopicId>);
+
+impl Message for ForeseePurges {
+    const SCHEMA: Schema = schema("ForeseePurges", 236);
+}
+
+impl ClientCall for ForeseePurges {
+    type Reply = BrokerAnswer<BTreeSet<TopicId>>;
+
+    fn access(&self) -> Access {
+        Access::AnyClient
+    }
+
+    async fn serve(
+        mut self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> Result<Self::Reply, Refusal> {
+        let image = service.broker.image();
+        self.0.retain(|id| {
+            image
+                .live_topic(*id)
+                .is_some_and(|it| service.allows(context, Describe, Resource::Topic(&it.name)))
+        });
+        Ok(BrokerAnswer::new(service, service.broker.purged_if_deleted(&self.0)))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,5 +131,6 @@ mod tests {
             .with::<DeletedTopics>("DeletedTopics")
             .with::<MeasureDeletedTopics>("MeasureDeletedTopics")
             .check();
+        Golden::new("purge-calls").with::<ForeseePurges>("ForeseePurges").check();
     }
 }

@@ -92,6 +92,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CallRegistry>(),
     call::<ListDeletedTopics>(),
     call::<MeasureDeletedTopics>(),
+    call::<super::deleted_topics::ForeseePurges>(),
     call::<ReportClients>(),
     call::<DescribeUses>(),
     call::<ReportLag>(),

@@ -25,7 +25,7 @@ use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog, partition_dir}
 use super::mover::{MoveRefusal, Mover};
 use super::ownership::GENERATION_DIGITS;
 use super::progress::Progress;
-use super::room::Shortage;
+use super::room::{ShortDir, Shortage};
 use super::start::{self, OpenedDir, Opener};
 use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
@@ -215,11 +215,10 @@ impl LogDirs {
         Ok(log)
     }
 
-    /// Frees the name at once; the files go after `file.delete.delay.ms`, unless the disk is full.
+    /// Frees the name at once; the files go after `file.delete.delay.ms`, unless the disk is short of space.
     pub fn delete(&self, log: &Arc<PartitionLog>) {
         let Some(path) = self.put_away(log, "delete") else { return };
         let due = log.removal_due();
-        log.dir().lacking_bytes.store(0, Ordering::Relaxed);
         log.dir().chores.add(|chores| chores.doom(due, [path]));
     }
 
@@ -470,21 +469,17 @@ impl LogDirs {
         (full.iter().map(|it| &*it.path).collect(), others.is_empty())
     }
 
-    /// For each online directory that was short of space a moment ago and has no deleted files left to remove: the
-    /// bytes that it lacks, whether it refuses clients, and the bytes of each topic in it. Asks no disk.
-    pub fn short_of_space(&self) -> Vec<(u64, bool, BTreeMap<TopicId, u64>)> {
-        let mut found = Vec::new();
-        for dir in self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none()) {
-            let lacking = dir.lacking_bytes.load(Ordering::Relaxed);
-            if lacking > 0 && dir.blocked_ms.load(Ordering::Relaxed) == 0 {
-                let (logs, mut sizes) = (Vec::from_iter(dir.logs.lock().values().cloned()), BTreeMap::new());
-                for log in logs {
-                    *sizes.entry(log.topic_id()).or_default() += log.size();
-                }
-                found.push((lacking, dir.is_out_of_space.load(Ordering::Relaxed), sizes));
-            }
-        }
-        found
+    /// The online directories that were short of space a moment ago. Asks no disk.
+    pub fn short_of_space(&self) -> Vec<ShortDir> {
+        let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
+        let short = online.filter_map(|dir| {
+            let lack = (*dir.lack.lock()).filter(|_| dir.blocked_ms.load(Ordering::Relaxed) == 0)?;
+            let is_removing = dir.chores.work.lock().next_removal().is_some();
+            let logs = Vec::from_iter(dir.logs.lock().values().cloned());
+            let is_full = dir.is_out_of_space.load(Ordering::Relaxed);
+            Some(ShortDir { path: dir.path.clone(), lack, is_full, is_removing, logs })
+        });
+        short.collect()
     }
 
     /// Whether an online directory had no room even for followers when the housekeeper last checked.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::expectation::Checkpoint;
 use super::log_dir::{Chores, LogDir};
-use super::room::{Space, is_exhausted};
+use super::room::Space;
 use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership, release};
 use crate::types::log::{debug, warn};
 use crate::types::time::now;
@@ -23,7 +23,7 @@ const LOG_STARTS_INTERVAL: Duration = Duration::from_millis(50);
 /// Files that were not used for one to two of these are closed.
 const COOLING_INTERVAL: Duration = Duration::from_secs(10);
 /// Retention looks again after this, in case that the wall clock was set.
-const LOOK_AGAIN_MAX: Duration = Duration::from_secs(3600);
+pub(super) const LOOK_AGAIN_MAX: Duration = Duration::from_secs(3600);
 /// Between two looks at the clock and the free space.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Until the next attempt when there is no free descriptor.
@@ -285,14 +285,7 @@ fn watch(dir: &LogDir, due: &mut Timetable) {
     dir.is_out_of_space.store(shortage.is_some(), Ordering::Relaxed);
     let refuses_brokers = shortage.is_some_and(|it| dir.room.refuses_brokers(it));
     dir.refuses_replication.store(refuses_brokers, Ordering::Relaxed);
-    // Files that are about to be removed may end the shortage.
-    let is_settled = dir.chores.work.lock().next_removal().is_none();
-    let lacking = if is_settled { dir.room.lacking(&dir.path) } else { 0 };
-    dir.lacking_bytes.store(lacking, Ordering::Relaxed);
-    if shortage.is_some() || is_exhausted(&dir.path) || dir.room.is_short(&dir.path) {
-        let logs = Vec::from_iter(dir.logs.lock().values().cloned());
-        logs.iter().for_each(|log| log.end_delays());
-    }
+    *dir.lack.lock() = dir.room.lack(&dir.path);
     if dir.expiry.take_step() {
         let logs = Vec::from_iter(dir.logs.lock().values().cloned());
         logs.iter().for_each(|log| log.on_time_step());

@@ -115,8 +115,8 @@ pub(super) struct LogDir {
     pub(super) is_out_of_space: AtomicBool,
     /// Whether followers are refused too.
     pub(super) refuses_replication: AtomicBool,
-    /// How far the free space was below twice the floor when no deleted files were left to remove; else 0.
-    pub(super) lacking_bytes: AtomicU64,
+    /// What the directory lacked when the housekeeper last looked.
+    pub(super) lack: Mutex<Option<super::room::Lack>>,
 }
 
 /// Of one directory.
@@ -247,7 +247,7 @@ impl LogDir {
             compaction: Arc::clone(compaction),
             outdated: Mutex::default(),
             second_names: Mutex::default(),
-            lacking_bytes: AtomicU64::new(0),
+            lack: Mutex::default(),
             deleted: Arc::default(),
             deleted_generation: Mutex::default(),
             evicted: Evicted::default(),

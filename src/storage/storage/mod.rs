@@ -79,7 +79,7 @@ pub use log_dir::LIFE_FILE;
 pub use log_dir::{Damages, OfflineLog};
 pub use mover::MoveRefusal;
 pub use recovery_progress::RecoveryProgress;
-pub use room::Space;
+pub use room::{Lack, ShortDir, Space};
 pub use slice::Slice;
 pub use start::Opener;
 pub use together::append_together;

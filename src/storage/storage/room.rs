@@ -6,10 +6,11 @@
 //!
 //! Copies that a move makes, and records that are set aside, stop earlier, a headroom above the floor, so that they never get clients refused.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::{AppendError, Error};
+use super::{AppendError, Error, PartitionLog};
 use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
 
@@ -21,6 +22,8 @@ const CREDIT_MAX: u64 = if cfg!(feature = "simulation") { 256 } else { 1 << 20 }
 /// A copy leaves this share of its size free above the floor: at least the minimum, else no more than the floor again.
 const HEADROOM_SHARE: u64 = 8;
 const HEADROOM_MIN: u64 = 4 << 20;
+/// Records are given up early only for this share of the floor, or [`HEADROOM_MIN`] if that is less.
+const GAIN_SHARE: u64 = 16;
 /// XFS refuses new files while it still reports some free blocks and inodes.
 const EXHAUSTED_SIZE: u64 = 1 << 20;
 const EXHAUSTED_INODES: u64 = 16;
@@ -52,6 +55,40 @@ pub(super) struct Room {
 pub struct Shortage {
     pub free: u64,
     pub floor: u64,
+}
+
+/// What a directory lacks that has less than twice the floor free, or no room for a new file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Lack {
+    pub free: u64,
+    /// The fewest freed bytes that help: they let refused writers go on, or else make up a quarter of the shortage.
+    pub least: u64,
+    /// The freed bytes that end the shortage.
+    pub wanted: u64,
+}
+
+impl Lack {
+    pub fn of(free: u64, floor: u64) -> Option<Self> {
+        let goal = floor.saturating_mul(2).max(EXHAUSTED_SIZE);
+        // New files, followers and clients each need more room than the one before.
+        let marks = [0, floor / 4, floor].map(|it| it.max(EXHAUSTED_SIZE));
+        let (lacking, gain) = (goal.checked_sub(free).filter(|it| *it > 0)?, (floor / GAIN_SHARE).clamp(1, HEADROOM_MIN));
+        let to_next_mark = marks.into_iter().find_map(|it| it.checked_sub(free));
+        let least = to_next_mark.map_or(gain.max(lacking / 4), |it| it + gain);
+        Some(Self { free, least, wanted: least.max(lacking) })
+    }
+}
+
+/// A log directory that is short of space.
+#[derive(Debug)]
+pub struct ShortDir {
+    pub path: PathBuf,
+    pub lack: Lack,
+    /// Whether it refuses clients.
+    pub is_full: bool,
+    /// Whether deleted files are left to remove, which may end the shortage.
+    pub is_removing: bool,
+    pub logs: Vec<Arc<PartitionLog>>,
 }
 
 /// Bytes of a file system.
@@ -140,7 +177,7 @@ impl Room {
 
     /// Whether deleted files must go at once. Asks the disk, which another program may have filled.
     pub(super) fn needs_space(&self, dir: &Path) -> bool {
-        self.shortage(dir).is_some() || is_exhausted(dir)
+        self.lack(dir).is_some() || self.shortage(dir).is_some()
     }
 
     /// Whether less than twice the floor is free. Asks the disk only if a write has found that.
@@ -153,12 +190,13 @@ impl Room {
         }
     }
 
-    /// How many bytes less than twice the floor are free; at least 1 if no file can be made. Asks the disk.
-    pub(super) fn lacking(&self, dir: &Path) -> u64 {
-        let Some(Space { free, total }) = Space::of(dir) else { return 0 };
-        let lacking = self.floor(total).saturating_mul(2).saturating_sub(free).max(is_exhausted(dir).into());
-        self.is_short.fetch_or(lacking > 0, Ordering::Relaxed);
-        lacking
+    /// Asks the disk. Where only inodes are short, any removed log helps.
+    pub(super) fn lack(&self, dir: &Path) -> Option<Lack> {
+        let Space { free, total } = Space::of(dir)?;
+        let of_inodes = || is_exhausted(dir).then_some(Lack { free, least: 1, wanted: 1 });
+        let lack = Lack::of(free, self.floor(total)).or_else(of_inodes);
+        self.is_short.fetch_or(lack.is_some(), Ordering::Relaxed);
+        lack
     }
 
     fn floor(&self, total: u64) -> u64 {

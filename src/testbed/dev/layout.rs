@@ -31,7 +31,7 @@ const CONFIGS: [(&str, &str); 6] = [
     ("controlled.shutdown.timeout.ms", "2000"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.num.partitions", "16"),
-    ("topic.undelete.window.ms", "0"),
+    ("topic.undelete.window.ms", "600000"),
     ("transaction.state.log.num.partitions", "16"),
 ];
 

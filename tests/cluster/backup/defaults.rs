@@ -133,7 +133,9 @@ async fn the_defaults_of_every_broker_count() {
         (Site::new(), Server::start(&[]).await, Cluster::start().await);
     let (first, client) = (cluster.bootstrap().remove(0), cluster.client().await);
     let run = |line: &str| site.run(&first, &format!("{line} --timeout 120"), 0).0;
-    run("broker config --yes 3 --set log.retention.ms=1000");
+    // Only broker 3 is left with the short value.
+    run("broker config --yes --set log.retention.ms=1000");
+    run("broker config 1 --set log.retention.ms=604800000");
     run("broker config 2 --set log.retention.ms=-1");
     run("topic create kept --assign 0=2,3");
     run("backup create of-three");

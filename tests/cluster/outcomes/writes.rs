@@ -63,6 +63,23 @@ async fn a_partition_whose_writes_fail_is_named_and_moves_alone() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_takes_no_transaction_marker_moves_too() {
+    let shim = crate::shim::Shim::build();
+    let mut cluster = shim.launch(&[]).await;
+    cluster.ready().await;
+    succeed(&cluster, "topic create t --assign 0=1,2,3");
+    let client = cluster.client().await;
+    let mut producer = client.transactional("p", crate::harness::DEADLINE).await.expect("begun");
+    producer.send("t", 0, &[(None, Some(b"a"))]).await.expect("written");
+    shim.set("quota-node", 1);
+    producer.commit().await.expect("decided");
+    named(&cluster, "writes-failing", 1, "t-0").await;
+    producer.send("t", 0, &[(None, Some(b"b"))]).await.expect("the next transaction begins");
+    cluster.finish();
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_slow_appends_is_named_without_any_sync() {
     let shim = crate::shim::Shim::build();
     let mut cluster = shim.launch(&[("log.durability", "page-cache")]).await;

@@ -5,8 +5,13 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use kontiki::client::{ProducerConfig, Record};
 use kontiki_control::controller::ConfigOperation;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
 use kontiki_protocol::types::{ConfigResource, time};
 
+use crate::harness::kafka::call;
 use crate::harness::{Cluster, eventually};
 use crate::link::site::{Broker, Server, assert_names, becomes};
 
@@ -123,27 +128,45 @@ async fn a_restart_a_move_and_a_new_leader_do_not_shorten_the_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_of_a_leader_or_a_follower_ends_the_wait() {
-    let mut cluster = Cluster::prepare(&[(CHECK.0, "3600000")], |_| Vec::new()).await;
-    cluster.ids().into_iter().for_each(|id| cluster.launch(id));
-    cluster.ready().await;
+async fn a_default_of_one_broker_cannot_keep_less_and_keeps_more_on_all() {
+    let cluster = Cluster::start_with(&[(CHECK.0, "200")]).await;
     let broker = Broker::of(&cluster, 1);
-    for (topic, replicas) in [("elsewhere", "1,2"), ("led", "3"), ("followed", "1,2,3")] {
-        create(&broker, topic, &format!("--assign 0={replicas}")).await;
+    for mistake in ["log.retention.ms=30m", "log.retention.bytes=1", "log.cleanup.policy=compact"] {
+        broker.refused(
+            &format!("broker config 3 --yes --set {mistake}"),
+            &["cannot be set for one broker"],
+        );
     }
-    cluster.kill(3);
-    cluster.node(3).set("log.dirs.min.free", "1000000000000000");
-    cluster.launch(3);
-    change(&broker, None, "log.retention.ms=1800000").await;
+    broker.ok("broker config 3 --set log.retention.ms=1000d");
+    broker.ok("broker config --yes --set log.retention.ms=30m");
+    create(&broker, "kept", "--assign 0=1,2").await;
+    create(&broker, "expired", "--assign 0=1,2 -c retention.ms=30m").await;
     let client = broker.client().await;
-    for topic in ["led", "followed"] {
-        // A read of the records would fail if the start moves meanwhile.
-        let start = async || {
-            client.offsets(topic, kontiki::client::OffsetQuery::Earliest).await.unwrap()[&0].offset
-        };
-        becomes(topic, 3, start).await;
-    }
-    assert_eq!(broker.read("elsewhere").await.records, ALL);
+    let start = async || {
+        client.offsets("expired", kontiki::client::OffsetQuery::Earliest).await.unwrap()[&0].offset
+    };
+    becomes("the start of a topic with its own retention", 3, start).await;
+    assert_eq!(broker.read("kept").await.records, ALL);
+    assert_eq!(broker.config("kept", "retention.ms").await, "86400000000");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_metadata_is_not_confirmed_trims_nothing() {
+    let mut cluster = Cluster::start().await;
+    let broker = Broker::of(&cluster, 2);
+    create(&broker, "t", "--assign 0=2").await;
+    [1, 3].into_iter().for_each(|id| cluster.kill(id));
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    let answer = call(&broker.address, 2, &DeleteRecordsRequest { topics, timeout_ms: 1000 });
+    assert_eq!(
+        ErrorCode::from_code(answer.topics[0].partitions[0].error_code),
+        ErrorCode::RequestTimedOut
+    );
+    [1, 3].into_iter().for_each(|id| cluster.launch(id));
+    cluster.ready().await;
+    assert_eq!(broker.read("t").await.records, ALL);
 }
 
 #[tokio::test(flavor = "multi_thread")]

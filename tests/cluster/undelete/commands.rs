@@ -9,6 +9,7 @@ fn an_unknown_ambiguous_or_taken_name_changes_nothing() {
         r#"
 id_of() { kontiki topic list --deleted --output json | grep -o '"topic_id": *"[^"]*' | cut -d'"' -f4 | sed -n "$1p"; }
 make() { kontiki topic create "$1" --partitions 1; kontiki produce "$1" <<<"$2"; }
+kontiki broker config --yes --set topic.undelete.window.ms=0
 make t lost
 ends 0 'cannot be undone' kontiki topic delete --yes t
 ends 1 'topic.undelete.window.ms is 0' kontiki topic undelete t

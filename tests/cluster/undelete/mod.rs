@@ -5,6 +5,7 @@
 mod commands;
 mod contents;
 mod epochs;
+mod inert;
 mod producers;
 mod purges;
 

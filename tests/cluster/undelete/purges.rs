@@ -24,27 +24,66 @@ async fn each_deadline_is_fixed_at_its_deletion() {
     server.finish();
 }
 
+fn deleted_names(broker: &Broker) -> Vec<String> {
+    let list = broker.ok("topic list --deleted");
+    list.as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap().to_owned()).collect()
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_short_gets_the_space_of_deleted_topics() {
-    let mut server = Server::start().await;
-    for topic in ["empty", "full"] {
-        server.ok(&format!("topic create {topic} --partitions 1"));
-    }
-    server.write("full", "a").await;
-    server.ok("topic delete --yes empty full");
-    let audit = server.directory.join("audit.log");
-    server.node.set("audit.log.file", audit.to_str().unwrap());
-    server.node.set("log.dirs.min.free", "1000000000000000");
-    server.crash().await;
-    becomes("the directories", NO_DIRECTORY, async || log_directories(&server.directory)).await;
-    assert_eq!(server.ok("topic list --deleted")[0]["name"], "empty");
-    let status = server.json("cluster status", 10)["conditions"].to_string();
-    assert_names(&status, &["deleted-topics-purged", "broker 1 was short of disk space"]);
-    assert_eq!(server.metric("kontiki_controller_deleted_topics"), Some(1.0));
-    let events =
-        async || std::fs::read_to_string(&audit).unwrap().matches("PurgeTopicEarly").count();
-    becomes("the number of audit events", 1, events).await;
+async fn no_purge_takes_a_topic_whose_name_is_protected() {
+    let mut server =
+        Server::prepare(&[("max.partitions", "3"), ("topic.undelete.window.ms", "5000")]);
+    server.launch().await;
+    server.ok("topic create prod.orders");
+    server.write("prod.orders", "a").await;
+    server.ok("topic create other");
+    server.ok("topic delete --yes prod.orders other");
+    server.ok("topic protect --prefix prod.");
+    server.refused(
+        "topic purge --all --yes",
+        &["cannot purge deleted topic prod.orders", "unprotect --prefix prod."],
+    );
+    becomes("the topics past their deadline", ["prod.orders"], async || deleted_names(&server))
+        .await;
+    server.ok("topic create large --partitions 3");
+    assert_names(&server.text("topic list --deleted"), &["its protection is lifted"]);
+    server.ok("topic undelete prod.orders");
+    assert_eq!(server.read("prod.orders").await, log(0..1, "0:a"));
     server.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_partitions_take_the_room_of_empty_topics_and_of_their_own_prefix_first() {
+    let mut server = Server::prepare(&[("max.partitions", "4")]);
+    server.launch().await;
+    server.ok("topic limit --prefix team. --max-partitions 3");
+    for topic in ["orders", "team.used", "empty"] {
+        server.ok(&format!("topic create {topic}"));
+        if topic != "empty" {
+            server.write(topic, "a").await;
+        }
+        server.ok(&format!("topic delete --yes {topic}"));
+    }
+    server.ok("topic create team.a --partitions 2");
+    assert_eq!(deleted_names(&server), ["orders", "team.used"]);
+    server.ok("topic create team.b");
+    assert_eq!(deleted_names(&server), ["orders"]);
+    server.finish();
+}
+
+#[test]
+fn one_wrong_clock_does_not_stop_a_purge() {
+    crate::applications::scenario(
+        "--set topic.undelete.window.ms=2000",
+        r#"
+kontiki topic create t --assign 0=2,3
+kontiki dev clock 1 -7200
+await ends 10 clock-skew kontiki cluster status
+kontiki topic delete --yes t
+is_purged() { ((SECONDS < 60)) || exit 1; [[ $(kontiki topic list --deleted --output json) == '[]' ]]; }
+await is_purged
+"#,
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

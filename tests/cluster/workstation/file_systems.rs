@@ -14,10 +14,14 @@ fn a_topic_is_deleted_where_a_directory_with_an_open_file_cannot_be_renamed() {
           [ $topic = kept ] || "$0" topic delete $topic --yes
         done
         echo second | "$0" produce kept && "$0" consume kept --until-end && "$0" cluster status"#;
-    let mut dev = command("dev --nodes 1 -- sh -ec");
-    let program = dev.get_program().to_owned();
-    let text = printed(dev.arg(script).arg(program).env("LD_PRELOAD", shim.library()), 0);
-    assert!(text.contains("first\nsecond\n"), "{text}");
+    // A topic that is kept has its files closed before the rename. One that goes at once does not.
+    for window in [86_400_000, 0] {
+        let mut dev =
+            command(&format!("dev --nodes 1 --set topic.undelete.window.ms={window} -- sh -ec"));
+        let program = dev.get_program().to_owned();
+        let text = printed(dev.arg(script).arg(program).env("LD_PRELOAD", shim.library()), 0);
+        assert!(text.contains("first\nsecond\n"), "{text}");
+    }
     assert!(!shim.recorded("refused-renames").is_empty());
 }
 

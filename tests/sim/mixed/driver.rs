@@ -94,12 +94,13 @@ impl<'a> Driver<'a> {
         let outcome = match (only, turn) {
             (Some(Part::Partial), _) | (None, 0) => cluster.judge_partial_fault().await,
             (Some(Part::Stops), _) | (None, 1) => cluster.judge_maintenance().await,
+            (Some(Part::Slips), _) => cluster.judge_slips().await,
             _ => Ok(()),
         };
         if let Err(text) = outcome {
             self.report(Anomaly::Unavailable, None, text);
         }
-        if self.has_failed() || matches!(only, Some(Part::Partial | Part::Stops)) {
+        if self.has_failed() || matches!(only, Some(Part::Partial | Part::Stops | Part::Slips)) {
             return self.findings;
         }
         let mut link = if has_link { Some(Link::create(&mut self).await) } else { None };

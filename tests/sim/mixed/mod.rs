@@ -19,6 +19,7 @@ mod protection;
 mod reads;
 mod requests;
 mod schemas;
+mod slips;
 mod store;
 mod tails;
 mod tier;
@@ -90,6 +91,9 @@ fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
         Regression::ExpireByOldConfigs => (Some(Part::Steps), "retention"),
         Regression::TrustOwnClock => (Some(Part::Steps), "clocks"),
         Regression::IgnoreFailingWrites => (Some(Part::Partial), ""),
+        Regression::EndWaitsAlone
+        | Regression::ObeyOwnRetention
+        | Regression::AwaitDeletedTopics => (Some(Part::Slips), ""),
         Regression::CountReplacedVoter => (Some(Part::Stops), ""),
         _ => (None, ""),
     }
@@ -136,11 +140,22 @@ enum Part {
     Stops,
     /// Runs the rounds of random operations and faults.
     Steps,
+    /// Draws mistaken configs, short disks and deletions around a topic that must keep its records. It needs settings of
+    /// its own, so it runs in a second cluster.
+    Slips,
 }
+
+/// Every seed that is a multiple of this also runs [`Part::Slips`].
+const WITH_SLIPS: u64 = 4;
 
 impl Part {
     fn from_environment() -> Option<Self> {
-        let named = [("PARTIAL", Self::Partial), ("STOPS", Self::Stops), ("STEPS", Self::Steps)];
+        let named = [
+            ("PARTIAL", Self::Partial),
+            ("STOPS", Self::Stops),
+            ("STEPS", Self::Steps),
+            ("SLIPS", Self::Slips),
+        ];
         named.into_iter().find_map(|(name, part)| match text(name)?.as_str() {
             "only" => Some(part),
             other => exit_with(&format!("{name}={other}: expected only")),
@@ -222,6 +237,18 @@ impl Run {
 }
 
 fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) -> Run {
+    let first = run_once(seed, extras, regression, tell);
+    if extras.only.is_some() || !seed.is_multiple_of(WITH_SLIPS) || !first.findings.is_empty() {
+        return first;
+    }
+    let slips = run_once(seed, Extras { only: Some(Part::Slips), ..extras }, regression, tell);
+    match slips.findings.is_empty() {
+        true => Run { trace: first.trace ^ slips.trace, steps: first.steps + slips.steps, ..first },
+        false => slips,
+    }
+}
+
+fn run_once(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) -> Run {
     if !tell {
         quiet_panics();
     }
@@ -242,6 +269,12 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
         has_registry.then(|| ("schema.registry.listeners", "http://127.0.0.1:7001".to_owned())),
     );
     settings.push(("usage.sample.interval.ms", "700".to_owned()));
+    let mut settings = [setup.settings(), settings].concat();
+    if matches!(extras.only, Some(Part::Slips)) {
+        let own = slips::settings();
+        settings.retain(|(key, _)| own.iter().all(|it| it.0 != *key));
+        settings.extend(own);
+    }
     let layout = Layout {
         shape: setup.shape,
         voters: 3,
@@ -249,7 +282,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
         interrupts_truncations: false,
         first_level: FORMAT_LEVEL_MAX,
     };
-    let cluster = Cluster::new(layout, [setup.settings(), settings].concat(), root.clone());
+    let cluster = Cluster::new(layout, settings, root.clone());
     let tiering =
         tiers.map(|tiers| Tiering { bucket: Bucket::new(&cluster), tiers, pins: Vec::new() });
     check_evictions(tiering.as_ref().map(|it| it.bucket.eviction_check()));
@@ -413,7 +446,7 @@ pub(crate) fn seeds(first: u64, count: u64) {
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        let given = ["LINKS", "TIERS", "SCHEMAS", "TEAMS", "PARTIAL", "STOPS", "STEPS"]
+        let given = ["LINKS", "TIERS", "SCHEMAS", "TEAMS", "PARTIAL", "STOPS", "STEPS", "SLIPS"]
             .map(|name| text(name).map(|it| format!(" {name}={it}")));
         let given = String::from_iter(given.into_iter().flatten());
         println!("again, with all that happened: make sim WORKLOAD=mixed{given} SEED={seed}");

@@ -137,7 +137,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::at_coordinator`] for a transactional id, with retries.
-    async fn ask_coordinator<R, F>(
+    pub(super) async fn ask_coordinator<R, F>(
         &self,
         id: &Arc<str>,
         work: impl FnOnce(Arc<Broker>, Arc<str>) -> F + Clone + Send + 'static,

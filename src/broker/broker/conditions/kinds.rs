@@ -186,9 +186,11 @@ kinds! {
     RENAME_PENDING = warning "rename-pending",
         "the broker's log names the error; remove the cause, and the broker retries by itself";
     DELETED_TOPIC_DEGRADED = warning "deleted-topic-degraded",
-        "an undelete may not work, and transactions that wrote to it may not end, until the cause is removed; `kontiki topic purge --id ID` gives the topic up";
+        "an undelete may not work until the cause is removed; `kontiki topic purge --id ID` gives the topic up";
     DELETED_TOPICS_PURGED = warning "deleted-topics-purged",
         "these topics cannot be undeleted; `kontiki metadata log` names them; add room to keep others for their whole window";
+    SPACE_NOT_FREED = warning "space-not-freed",
+        "snapshots of the file system may hold the removed files, or another program fills the disk; remove snapshots or add room; no more deleted topics are purged early while the disk takes writes";
     SCHEMAS_NOT_LOADED = error "schemas-not-loaded",
         "remove the cause; `kontiki explain partition _schemas 0` shows the state of the registry's topic";
     SCHEMAS_UNAVAILABLE = warning "schemas-unavailable",

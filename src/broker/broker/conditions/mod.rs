@@ -170,6 +170,7 @@ impl Broker {
         self.work.outcomes.observe(&self.logs, found);
         self.observe_expiry(found);
         self.observe_disk_growth(found);
+        self.observe_relief(found);
         self.metrics.workload.lag.risks.observe(&self.coordinators.groups.led(), found);
         for (name, failure) in self.offline.closed().into_values() {
             let cause = failure.map_or_else(

@@ -35,7 +35,8 @@ impl Lead {
     /// Runs one step of compacting the tiered objects. Returns true while a compaction pass is under
     /// way. A failure ends the pass.
     pub(super) async fn compact(&mut self) -> Result<bool> {
-        let (row, pass, settings) = (self.row()?, self.pass.take(), self.log().expiry_config().0);
+        let (row, pass, settings) =
+            (self.row()?, self.pass.take(), self.log().present_expiry_config());
         if !settings.cleanup_policy.compact || row.live_root().is_none() || !self.staged.is_empty()
         {
             return Ok(false);
@@ -50,7 +51,7 @@ impl Lead {
 
     async fn begin_pass(&mut self, row: &Tier) -> Result<Option<Box<Pass>>> {
         let Some(now_ms) = self.log().with_clock(|it| it.expiry_ms()) else { return Ok(None) };
-        let (now, settings) = (time::now(), self.log().expiry_config().0);
+        let (now, settings) = (time::now(), self.log().expiry_config(now_ms).0);
         let is_ripe = self.progress.horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms);
         let is_known = self.clean_until.is_some_and(|it| it.0 == self.generation && now < it.1);
         let from = self.progress.compacted_end.max(row.start);

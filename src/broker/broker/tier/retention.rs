@@ -90,7 +90,7 @@ impl Retention {
             || row.live_root().is_some_and(|root| root.end < log.start_offset());
         if let Some(now_ms) = log.with_clock(|it| it.expiry_ms())
             && state.is_enabled
-            && let (settings, _) = log.expiry_config()
+            && let (settings, _) = log.expiry_config(now_ms)
             && settings.cleanup_policy.delete
             && !is_doubtful
         {

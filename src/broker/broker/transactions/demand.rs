@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::broker::publication::Publication;
+use crate::metadata::kept_outcome::{KeptOutcome, OutcomeKey};
 use crate::protocol::ErrorCode;
 use crate::storage::PartitionLog;
 use crate::storage::inspect::ProducerEntry;
@@ -22,12 +24,14 @@ pub(in crate::broker) struct Demand {
     given_up: Arc<AtomicU64>,
     /// The state that the producer must still have in the partition.
     producer: Option<Arc<ProducerEntry>>,
+    /// The row that the published metadata must still have.
+    kept: Option<Arc<(Arc<Publication>, OutcomeKey, KeptOutcome)>>,
 }
 
 impl Demand {
     /// Of somebody who waits to the end.
     pub(in crate::broker) fn lasting() -> Self {
-        Self { number: u64::MAX, given_up: Arc::default(), producer: None }
+        Self { number: u64::MAX, given_up: Arc::default(), producer: None, kept: None }
     }
 
     /// Lasts until the producer's next batch or marker.
@@ -35,8 +39,18 @@ impl Demand {
         Self { producer: Some(Arc::new(producer)), ..Self::lasting() }
     }
 
+    /// Lasts while the metadata has this outcome. Once it is gone, the producer may be in its next transaction.
+    pub(super) fn while_kept(publication: Arc<Publication>, key: OutcomeKey, outcome: KeptOutcome) -> Self {
+        Self { kept: Some(Arc::new((publication, key, outcome))), ..Self::lasting() }
+    }
+
     /// An error means that nobody waits any more.
     pub(in crate::broker) fn check(&self, log: &PartitionLog) -> Result<(), ErrorCode> {
+        if let Some((publication, key, outcome)) = self.kept.as_deref()
+            && publication.with_image(|it| it.kept_outcome(key)) != Some(*outcome)
+        {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
         if self.producer.as_deref().is_some_and(|it| !log.producers().contains(it)) {
             return Err(ErrorCode::ConcurrentTransactions);
         }
@@ -64,6 +78,6 @@ impl Demands {
             (*life, *last) = (sender, Arc::default());
         }
         last.fetch_max(given_up, Ordering::Relaxed);
-        Demand { number, given_up: last.clone(), producer: None }
+        Demand { number, given_up: last.clone(), producer: None, kept: None }
     }
 }

@@ -71,6 +71,11 @@ impl Broker {
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
             let sequence = header.base_sequence;
             let begun = self.find_partition(*at).and_then(|replica| {
+                // After the look-up: the image that brings a replica back from a deletion has all its outcomes.
+                if self.publication.with_image(|it| it.kept_outcome(&(*at, producer.id))).is_some() {
+                    let message = "the producer's last transaction has not ended in this partition yet".to_owned();
+                    return Err(PartitionError::new(ErrorCode::NotEnoughReplicas, message));
+                }
                 let bumps_epochs = protocol == TransactionProtocol::Implicit;
                 replica.begin_verification((producer.id, producer.epoch), sequence, bumps_epochs)
             });

@@ -150,7 +150,9 @@ impl Broker {
         let owners = self.find_owners(producers, false).await;
         let hanging = open.iter().filter_map(|(partition, entry)| {
             let disowned = owners.disowned(partition.name(), entry)?;
-            partition.local_transactions().contains(entry).then_some(disowned)
+            (!self.has_kept_outcome(partition, entry)
+                && partition.local_transactions().contains(entry))
+            .then_some(disowned)
         });
         let is_unsure = owners.lacks_shards
             && open.iter().any(|(_, it)| !owners.by_producer.contains_key(&it.producer_id));
@@ -180,6 +182,13 @@ impl Broker {
             let why = "its coordinator does not confirm that it hangs";
             return Err(refusal(ErrorCode::InvalidTxnState, why));
         }
+        // The coordinator may have left the outcome in the metadata, if the topic was deleted meanwhile.
+        if !self.catch_up_with_controller(CONFIRM_TIMEOUT).await
+            || self.has_kept_outcome(&partition, &entry)
+        {
+            let why = "the active controller does not confirm that it hangs";
+            return Err(refusal(ErrorCode::InvalidTxnState, why));
+        }
         let marker = Marker {
             partition: partition.id(),
             producer_id: entry.producer_id,
@@ -192,6 +201,12 @@ impl Broker {
             ErrorCode::None => Ok(()),
             code => Err(refusal(code, code.name())),
         }
+    }
+
+    fn has_kept_outcome(&self, partition: &Partition, open: &ProducerEntry) -> bool {
+        self.publication
+            .with_image(|it| it.kept_outcome(&(partition.id(), open.producer_id)))
+            .is_some()
     }
 
     async fn find_owners(&self, producers: BTreeSet<ProducerId>, is_confirmed: bool) -> Owners {

@@ -5,7 +5,8 @@
 //!                         ^-- later: no leader, no answer, not enough replicas --'   '--> the last item: complete
 //! ```
 //! A job is tried until it is done, or until its shard is led by somebody else or under another epoch: whoever loads the
-//! shard finds the transaction in its log and begins anew.
+//! shard finds the transaction in its log and begins anew. A deleted topic that does not take its marker at once gets it
+//! later, from the metadata (`kept`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -18,14 +19,18 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::super::Broker;
 use crate::broker::coordinator::DueEffect;
+use crate::controller::deleted::KeepOutcomes;
 use crate::coordinator::transaction::{EPOCH_BUMP_FROM, Ending};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::metadata::MetadataImage;
-use crate::metadata::deleted::hidden_name;
+use crate::metadata::deleted::{SoftDeletion, hidden_name};
+use crate::metadata::kept_outcome::KeptOutcome;
 use crate::net;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Form;
 use crate::protocol::native::{Kind, Marker, WriteMarkersReply, WriteMarkersRequest};
 use crate::types::log::{debug, info};
+use crate::types::probes::regressed;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
@@ -37,6 +42,8 @@ const MARKERS_MAX: usize = 2000;
 const IN_FLIGHT_MAX: usize = 16;
 /// Longer than a leader waits.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for deleted topics, which must not hold a producer up.
+const DELETED_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_millis(50);
 /// A topic that was deleted up to this long before a transaction began may still have records of it, because clocks
 /// differ and metadata arrives late.
@@ -110,11 +117,21 @@ struct Item {
     partition: TopicPartition,
     /// False for a topic that was probably deleted before the transaction began. It is skipped while it takes no writes.
     is_awaited: bool,
+    /// Whether its leader was asked last, in vain.
+    has_failed: bool,
+}
+
+/// Where markers go. Those of deleted topics have requests of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Route {
+    leader: NodeId,
+    is_deleted: bool,
 }
 
 /// One request and what came of it.
 struct Answer {
-    leader: NodeId,
+    /// `None`: the controller was asked.
+    route: Option<Route>,
     number: u64,
     items: Vec<Item>,
     codes: Vec<ErrorCode>,
@@ -128,7 +145,7 @@ struct Sender {
     later: Vec<Item>,
     /// When the later ones are ready.
     retry_at: Option<Instant>,
-    by_leader: BTreeMap<NodeId, Queue>,
+    by_leader: BTreeMap<Route, Queue>,
     in_flight: JoinSet<Answer>,
     /// Requests, and the last of those that got no answer.
     sent: u64,
@@ -171,7 +188,7 @@ impl Sender {
             _ => {}
         }
         let partitions = ending.partitions.iter().cloned();
-        let item = |partition| Item { job: id.clone(), coordinator_epoch, partition, is_awaited: true };
+        let item = |partition| Item { job: id.clone(), coordinator_epoch, partition, is_awaited: true, has_failed: false };
         self.ready.extend(partitions.map(item));
         let left = ending.partitions.len();
         let job = Job { ending, shard, coordinator_epoch, left, began_ms, former: BTreeSet::new() };
@@ -183,16 +200,18 @@ impl Sender {
     }
 
     fn on_answer(&mut self, answer: Result<Answer, tokio::task::JoinError>) {
-        let Ok(Answer { leader, number, items, codes, broker }) = answer else { return };
+        let Ok(Answer { route, number, items, codes, broker }) = answer else { return };
         if codes.contains(&ErrorCode::NetworkException) {
             self.given_up = self.given_up.max(number);
         }
-        if let Some(queue) = self.by_leader.get_mut(&leader) {
+        if let Some(queue) = route.and_then(|it| self.by_leader.get_mut(&it)) {
             queue.in_flight -= 1;
         }
         for (item, code) in items.into_iter().zip(codes) {
             match code {
                 ErrorCode::None => self.on_written(&item, &broker),
+                // It was probably deleted before the transaction began, so the controller is not waited for either.
+                _ if route.is_none() && !item.is_awaited => self.on_written(&item, &broker),
                 // Somebody newer has ended this transaction, or will.
                 ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
                     info!(id = %item.job.0, partition = %item.partition, ?code, "transaction marker fenced by a newer epoch");
@@ -202,7 +221,7 @@ impl Sender {
                 }
                 _ => {
                     debug!(id = %item.job.0, partition = %item.partition, ?code, "transaction marker not written; retrying");
-                    self.later.push(item);
+                    self.later.push(Item { has_failed: route.is_some(), ..item });
                 }
             }
         }
@@ -228,6 +247,8 @@ impl Sender {
         // The one that `while_led` goes by: it gives up a request at once if one of its partitions has moved.
         let image = broker.control.images().borrow().clone();
         let mut ready = VecDeque::from(std::mem::take(&mut self.ready));
+        let (mut kept, mut outcomes) = (Vec::new(), Vec::new());
+        let given_up = (broker.node_id(), broker.identity.incarnation, self.given_up);
         while let Some(item) = ready.pop_front() {
             let Some(job) = self.current(&item) else { continue };
             if !is_led(&published, job, broker.node_id()) {
@@ -235,28 +256,42 @@ impl Sender {
                 continue;
             }
             ready.extend(job.add_former(&image, &item));
-            let marker = |partition| Marker {
-                partition,
-                producer_id: job.ending.producer.id,
-                producer_epoch: job.ending.producer.epoch,
-                commit: job.ending.commit,
-                coordinator_epoch: job.coordinator_epoch.0,
-                is_epoch_bumped: job.ending.version >= EPOCH_BUMP_FROM,
+            let Some((id, leader)) = find(&image, &item.partition) else {
+                self.on_written(&item, broker);
+                continue;
             };
-            match find(&image, &item.partition).filter(|(id, _)| item.is_awaited || takes_writes(&image, *id)) {
-                None => self.on_written(&item, broker),
-                Some((_, None)) => self.later.push(item),
-                Some((id, Some(leader))) => {
-                    let marker = marker(id);
-                    self.by_leader.entry(leader).or_default().waiting.push_back((item, marker));
+            let (Ending { producer, commit, version, .. }, coordinator_epoch) = (&job.ending, job.coordinator_epoch);
+            let (producer_epoch, commit, is_epoch_bumped) = (producer.epoch, *commit, *version >= EPOCH_BUMP_FROM);
+            let key = (id, producer.id);
+            // The outcome of an earlier transaction comes first.
+            let leader = leader.filter(|_| image.kept_outcome(&key).is_none());
+            let is_open = || leader.is_some() && takes_writes(&image, id);
+            let can_keep = image.form() == Form::Current && !regressed!(AwaitDeletedTopics);
+            let deletion = image.rows::<SoftDeletion>().get(&id.topic_id).filter(|_| can_keep);
+            match (deletion, leader) {
+                (Some(SoftDeletion { deleted_ms, .. }), _) if item.has_failed || !is_open() => {
+                    let outcome = KeptOutcome { producer_epoch, commit, coordinator_epoch, is_epoch_bumped, deleted_ms, given_up };
+                    outcomes.push((job.shard, key, outcome));
+                    kept.push(item);
+                }
+                _ if !item.is_awaited && !is_open() => self.on_written(&item, broker),
+                (_, None) => self.later.push(item),
+                (deletion, Some(leader)) => {
+                    let (producer_id, coordinator_epoch) = (key.1, coordinator_epoch.0);
+                    let marker = Marker { partition: id, producer_id, producer_epoch, commit, coordinator_epoch, is_epoch_bumped };
+                    let route = Route { leader, is_deleted: deletion.is_some() };
+                    self.by_leader.entry(route).or_default().waiting.push_back((item, marker));
                 }
             }
         }
-        for (leader, queue) in &mut self.by_leader {
+        for (items, outcomes) in kept.chunks(MARKERS_MAX).zip(outcomes.chunks(MARKERS_MAX)) {
+            self.in_flight.spawn(boxed(keep(broker.clone(), items.to_vec(), KeepOutcomes(outcomes.to_vec()))));
+        }
+        for (route, queue) in &mut self.by_leader {
             while !queue.waiting.is_empty() && queue.in_flight < IN_FLIGHT_MAX {
                 let count = queue.waiting.len().min(MARKERS_MAX);
                 let is_there = |(_, marker): &(Item, Marker)| {
-                    image.partition(marker.partition).is_some_and(|it| it.leader == *leader)
+                    image.partition(marker.partition).is_some_and(|it| it.leader == route.leader)
                 };
                 let (there, moved): (Vec<_>, Vec<_>) =
                     queue.waiting.drain(..count).partition(is_there);
@@ -273,7 +308,7 @@ impl Sender {
                     given_up: self.given_up,
                     markers,
                 };
-                self.in_flight.spawn(boxed(call(broker.clone(), *leader, items, request)));
+                self.in_flight.spawn(boxed(call(broker.clone(), *route, items, request)));
             }
         }
         self.by_leader.retain(|_, queue| queue.in_flight > 0);
@@ -298,28 +333,39 @@ fn find(
     Some((id, image.partition(id)?.leader.known()))
 }
 
-fn takes_writes(image: &MetadataImage, id: TopicIdPartition) -> bool {
+pub(super) fn takes_writes(image: &MetadataImage, id: TopicIdPartition) -> bool {
     image.topic_and_partition(id).is_some_and(|(topic, state)| {
         state.leader.known().is_some() && state.isr.len() >= image.min_isr(&topic.name).of(state.settled_count())
     })
 }
 
+async fn keep(broker: Arc<Broker>, items: Vec<Item>, request: KeepOutcomes) -> Answer {
+    let code = |is_kept| if is_kept { ErrorCode::None } else { ErrorCode::RequestTimedOut };
+    let codes = broker.keep_outcomes(request).await.into_iter().map(code).collect();
+    Answer { route: None, number: 0, items, codes, broker }
+}
+
 async fn call(
     broker: Arc<Broker>,
-    leader: NodeId,
+    route: Route,
     items: Vec<Item>,
     request: WriteMarkersRequest,
 ) -> Answer {
-    let (number, count) = (request.number, items.len());
+    let (leader, number, count) = (route.leader, request.number, items.len());
     let partitions: Vec<_> = request.markers.iter().map(|marker| marker.partition).collect();
-    let codes = match broker.while_led(leader, &partitions, write(&broker, leader, request)).await {
+    let written = broker.while_led(leader, &partitions, write(&broker, leader, request));
+    let written = match route.is_deleted {
+        true => crate::types::tasks::timeout(DELETED_TIMEOUT, written).await.ok().flatten(),
+        false => written.await,
+    };
+    let codes = match written {
         Some(Ok(codes)) if codes.len() == count => codes,
         other => {
             debug!(%leader, ?other, "transaction marker request not answered");
             vec![ErrorCode::NetworkException; count]
         }
     };
-    Answer { leader, number, items, codes, broker }
+    Answer { route: Some(route), number, items, codes, broker }
 }
 
 async fn write(
@@ -370,7 +416,7 @@ mod tests {
     fn item() -> Item {
         let job = ("id".into(), Producer { id: 1, epoch: 0 });
         let partition = TopicPartition { topic: "t".into(), partition: 0 };
-        Item { job, coordinator_epoch: LeaderEpoch(1), partition, is_awaited: true }
+        Item { job, coordinator_epoch: LeaderEpoch(1), partition, is_awaited: true, has_failed: false }
     }
 
     /// A marker that waits for its turn at a leader.
@@ -384,7 +430,7 @@ mod tests {
             is_epoch_bumped: false,
         };
         let mut sender = Sender::default();
-        sender.by_leader.entry(leader).or_default().waiting.push_back((item(), marker));
+        sender.by_leader.entry(Route { leader, is_deleted: false }).or_default().waiting.push_back((item(), marker));
         sender
     }
 

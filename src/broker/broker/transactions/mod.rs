@@ -15,6 +15,7 @@ mod demand;
 mod deposed_test;
 mod enlist;
 mod hanging;
+mod kept;
 mod markers;
 #[cfg(test)]
 mod transactions_test;
@@ -28,6 +29,7 @@ pub(super) use demand::{Demand, Demands};
 pub use enlist::{Enlisting, TransactionProtocol};
 pub(super) use hanging::FindOwners;
 pub use hanging::{HangingSearch, HangingTransaction};
+pub(super) use self::kept::write_kept_outcomes;
 pub(super) use markers::Markers;
 
 use super::Broker;
@@ -36,6 +38,7 @@ use super::disk_watch;
 use super::partition::ProduceOutcome;
 use super::purgatory::ProduceResult;
 use super::serving::unresponsive;
+use super::conditions::outcomes::Access;
 use crate::coordinator::transaction::{TransactionShard, Transactions};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::net::Reply;
@@ -166,6 +169,7 @@ impl Broker {
         let image = self.image();
         let offsets = InternalTopic::ConsumerOffsets.find(&image).map(|(topic_id, _)| topic_id);
         let deadline = time::now() + MARKER_TIMEOUT;
+        let ids = Vec::from_iter(markers.iter().map(|it| it.partition));
         let begun = markers.into_iter().map(|marker| {
             let id = marker.partition;
             let marker = TransactionMarker {
@@ -194,8 +198,18 @@ impl Broker {
             }
         });
         let mut codes = Vec::new();
-        for begun in super::disk_watch::append_together(|| begun.collect::<Vec<_>>()) {
-            codes.push(begun.code().await);
+        for (begun, id) in super::disk_watch::append_together(|| begun.collect::<Vec<_>>()).into_iter().zip(ids) {
+            // Markers count as writes, because their producers send nothing until they are written.
+            if let Begun::Partition(ProduceOutcome::Done(Err(error))) = &begun
+                && error.code != ErrorCode::ConcurrentTransactions
+            {
+                self.work.outcomes.on_error(id, Access::Write, error);
+            }
+            let code = begun.code().await;
+            if code == ErrorCode::None {
+                self.work.outcomes.on_success(id, Access::Write);
+            }
+            codes.push(code);
         }
         codes
     }

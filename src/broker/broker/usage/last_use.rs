@@ -15,6 +15,7 @@ use crate::controller::ControllerCall;
 use crate::controller::envelope::Request;
 use crate::controller::topic_use::ReportUses;
 use crate::metadata::MetadataImage;
+use crate::metadata::deleted::SoftDeletion;
 use crate::metadata::topic_use::{LastUse, STORED_PRECISION_MS, TopicUse, Uses};
 use crate::types::cluster_clock::ClusterClock;
 use crate::types::log::debug;
@@ -102,6 +103,30 @@ pub(in crate::broker) async fn keep_reported(broker: Weak<Broker>) {
             }
         }
         let report = broker.report_uses(due);
+        drop((broker, image));
+        report.await;
+    }
+}
+
+/// Reports the first write to a topic as soon as that topic is deleted, until the broker is gone. The controller purges
+/// empty topics first.
+pub(in crate::broker) async fn report_deleted(broker: Weak<Broker>) {
+    let Some(mut images) = broker.upgrade().map(|it| it.control.images()) else { return };
+    let mut known = images.borrow().rows::<SoftDeletion>();
+    while images.changed().await.is_ok() {
+        let image = images.borrow_and_update().clone();
+        let before = std::mem::replace(&mut known, image.rows());
+        if known.is_same(&before) {
+            continue;
+        }
+        let Some(broker) = broker.upgrade() else { return };
+        let is_unwritten = |id: &TopicId| {
+            image.rows::<TopicUse>().get(id).is_none_or(|it| it.uses.last.write_ms.is_none())
+        };
+        let deleted = known.changes_since(&before).filter_map(|(id, row)| row.map(|_| id));
+        let uses = deleted.filter(is_unwritten).map(|id| (id, broker.clients.uses.of(id)));
+        let report =
+            broker.report_uses(uses.filter(|(_, it)| it.last.write_ms.is_some()).collect());
         drop((broker, image));
         report.await;
     }

@@ -192,6 +192,45 @@ fn a_creation_beyond_max_partitions_purges_the_oldest_deleted_topics_that_it_nee
 }
 
 #[test]
+fn only_the_first_outcome_of_the_present_coordinator_and_deletion_is_kept() {
+    let mut world = world();
+    world.create(InternalTopic::TransactionState.name(), 7, &[&[1]]);
+    let key = (crate::types::TopicIdPartition { topic_id: uuid(1), partition: 0 }, 5);
+    let coordinator_epoch = world.partition(7, 0).leader_epoch;
+    let first = KeptOutcome {
+        producer_epoch: 0,
+        commit: true,
+        coordinator_epoch,
+        is_epoch_bumped: false,
+        deleted_ms: 1000,
+        given_up: (NodeId(1), uuid(0), 0),
+    };
+    let keep = |world: &mut World, outcome| {
+        let reply = world.call(KeepOutcomes(vec![(0, key, outcome)]).to_request()).unwrap();
+        (KeepOutcomes::read_reply(&reply).unwrap()[0], world.image.kept_outcome(&key))
+    };
+    assert_eq!(keep(&mut world, first), (false, None), "the topic is live");
+    delete_named(&mut world, "t");
+    assert_eq!(keep(&mut world, KeptOutcome { deleted_ms: 999, ..first }), (false, None));
+    assert_eq!(
+        keep(&mut world, KeptOutcome { coordinator_epoch: coordinator_epoch.next(), ..first }),
+        (false, None)
+    );
+    assert_eq!(keep(&mut world, first), (true, Some(first)));
+    let second = KeptOutcome { commit: false, ..first };
+    assert_eq!(keep(&mut world, second), (true, Some(first)));
+    world.call(ForgetOutcomes(vec![(key, second)]).to_request()).unwrap();
+    assert_eq!(world.image.kept_outcome(&key), Some(first));
+    world
+        .call(
+            PurgeTopic { topic_id: uuid(1), former_name: "t".to_owned(), is_dry_run: false }
+                .to_request(),
+        )
+        .unwrap();
+    assert_eq!(world.image.kept_outcome(&key), None);
+}
+
+#[test]
 fn the_rows_and_requests_match_their_golden_bytes() {
     Golden::new("deleted-topics")
         .with::<SoftDeletion>("SoftDeletion")
@@ -203,5 +242,9 @@ fn the_rows_and_requests_match_their_golden_bytes() {
         .with::<PurgeTopic>("PurgeTopic")
         .with::<PurgeTopics>("PurgeTopics")
         .with::<PurgeCause>("PurgeCause")
+        .with::<KeptOutcome>("KeptOutcome")
+        .with::<KeepOutcomes>("KeepOutcomes")
+        .with::<ForgetOutcomes>("ForgetOutcomes")
+        .with::<crate::metadata::former_order::FormerOrder>("FormerOrder")
         .check();
 }

@@ -2,9 +2,11 @@
 
 #[cfg(test)]
 mod deleted_test;
+mod outcomes;
 mod purge;
 mod undelete;
 
+pub use outcomes::{ForgetOutcomes, KeepOutcomes};
 pub(super) use purge::Purges;
 pub use purge::{PurgeCause, PurgeTopic, PurgeTopics};
 pub use undelete::UndeleteTopic;
@@ -12,16 +14,15 @@ pub use undelete::UndeleteTopic;
 use super::Refusal;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
 use crate::metadata::deleted::{FormerTopics, SoftDeletion, UndeletedAfter};
+use crate::metadata::kept_outcome::KeptOutcome;
 use crate::metadata::link::{Intent, MirrorTopic};
+use crate::metadata::retention_wait::RetentionWaits;
 use crate::metadata::sync_quorum::SyncQuorum;
 use crate::metadata::topic_use::TopicUse;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::{TimestampMs, TopicId};
-
-/// The most former topics that are remembered for one name.
-const FORMER_MAX: usize = 100;
 
 /// Whether the cluster itself reads and writes the topic of this name. Such a topic cannot be renamed.
 pub fn is_system_topic(name: &str) -> bool {
@@ -53,9 +54,9 @@ pub(super) fn deletion(
     let (id, name) = (topic.topic_id, topic.name.to_string());
     let mut former = image.former_topics(&name);
     former.retain(|(known, _)| *known != id);
-    former.drain(..former.len().saturating_sub(FORMER_MAX - 1));
     former.push((id, now_ms));
-    let mut records = vec![MetadataRecord::put_row(&name, &FormerTopics(former))];
+    let mut records = super::reassignment::cancel_all(image, topic);
+    records.push(MetadataRecord::put_row(&name, &FormerTopics(former)));
     if let Some(row) = image.rows::<MirrorTopic>().get(&id) {
         // A mirror is cut over, so that it returns as an ordinary topic without open transactions of its source.
         let detached = MirrorTopic { link: None, intent: Intent::Stop, ..row };
@@ -80,11 +81,14 @@ pub(super) fn removal_with(
 ) -> Vec<MetadataRecord> {
     let mut records = super::link::removed_rows(image, topic);
     records.extend(of_tier);
-    records.extend(WantedFactor::remove(image, topic.topic_id));
-    let undeleted = image.rows::<UndeletedAfter>().get(&topic.topic_id);
-    records
-        .extend(undeleted.map(|_| MetadataRecord::remove_row::<UndeletedAfter>(&topic.topic_id)));
-    records.extend(TopicUse::removal(image, topic.topic_id));
+    let id = &topic.topic_id;
+    records.extend(image.row_removal::<WantedFactor>(id));
+    records.extend(image.row_removal::<UndeletedAfter>(id));
+    records.extend(image.row_removal::<TopicUse>(id));
+    records.extend(image.row_removal::<RetentionWaits>(id));
+    let outcomes = image.rows::<KeptOutcome>();
+    let outcomes = outcomes.keys().filter(|(partition, _)| partition.topic_id == *id);
+    records.extend(outcomes.map(|key| MetadataRecord::remove_row::<KeptOutcome>(&key)));
     records.extend(SyncQuorum::removal(image, topic));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records

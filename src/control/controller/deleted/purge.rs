@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{find, removal};
 use crate::controller::envelope::{Access, Request};
-use crate::controller::{DecisionContext, Refusal};
+use crate::controller::{DecisionContext, Refusal, protection};
 use crate::metadata::deleted::{EarlyPurges, FormerTopics, SoftDeletion, schema};
 use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord};
@@ -15,10 +15,13 @@ use crate::protocol::envelope::{Message, Schema};
 use crate::types::{NodeId, TimestampMs, TopicId};
 
 /// A deadline that was missed by a tenth of the window, within these bounds, starts a new window. The cluster was down,
-/// its clock jumped, or it went back to older metadata that lacks an undelete.
+/// its clock jumped, it went back to older metadata that lacks an undelete, or the topic was protected.
 const LATE_MS: RangeInclusive<TimestampMs> = 5_000..=300_000;
 
-/// The deleted topics that one decision purges.
+/// The most topics in one request for the deadline.
+const DUE_MAX: usize = 2000;
+
+/// The deleted topics that one decision purges. Protected ones among them stay.
 #[derive(Debug, Default)]
 pub(in crate::controller) struct Purges(pub(in crate::controller) BTreeSet<TopicId>);
 
@@ -31,16 +34,20 @@ impl Purges {
     ) -> Vec<MetadataRecord> {
         let rows = image.rows::<SoftDeletion>();
         let (mut records, mut names) = (Vec::new(), BTreeMap::new());
-        let (mut count, mut until_ms) = (0, 0);
+        let (mut purged, mut count, mut until_ms) = (BTreeSet::new(), 0, 0);
         for id in &self.0 {
             let Some((topic, row)) = image.topic_by_id(*id).zip(rows.get(id)) else { continue };
+            if image.is_protected(&row) {
+                continue;
+            }
+            purged.insert(*id);
             records.push(MetadataRecord::remove_row::<SoftDeletion>(id));
             records.extend(removal(image, topic));
             (count, until_ms) = (count + 1, row.purge_ms.max(until_ms));
             names.entry(row.name).or_insert_with_key(|name| image.former_topics(name));
         }
         for (name, mut former) in names {
-            former.retain(|(id, _)| !self.0.contains(id));
+            former.retain(|(id, _)| !purged.contains(id));
             records.push(if former.is_empty() {
                 MetadataRecord::remove_row::<FormerTopics>(&name)
             } else {
@@ -96,24 +103,36 @@ impl Request for PurgeTopic {
         _: &str,
     ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
         find(image, self.topic_id, &self.former_name)?;
+        protection::check(image, "purge deleted", &self.former_name)?;
         Ok((Purges([self.topic_id].into()).records(image, None), ()))
     }
 }
 
-/// Why a broker asks for a purge.
+/// Why a node asks for a purge.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub enum PurgeCause {
-    /// The deadline has passed by the broker's clock. The controller's clock must agree.
+    /// The deadline has passed by the clocks of most nodes.
     Deadline,
     /// A log directory of this broker is short of space.
     Space(NodeId),
 }
 
-/// A broker's request to purge deleted topics. Topics that are no longer deleted are skipped.
+/// A node's request to purge deleted topics. Topics that are no longer deleted are skipped.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PurgeTopics {
     pub topics: BTreeSet<TopicId>,
     pub cause: PurgeCause,
+}
+
+impl PurgeTopics {
+    /// The request for what has reached its deadline by `now_ms`, if anything has.
+    pub fn due(image: &MetadataImage, now_ms: TimestampMs) -> Option<Self> {
+        let rows = image.rows::<SoftDeletion>();
+        let due = rows.iter().filter(|(_, row)| row.purge_ms <= now_ms && !image.is_protected(row));
+        let topics: BTreeSet<TopicId> = due.map(|(id, _)| id).take(DUE_MAX).collect();
+        let is_noted = image.rows::<EarlyPurges>().get(&()).is_some_and(|it| it.until_ms <= now_ms);
+        (is_noted || !topics.is_empty()).then_some(Self { topics, cause: PurgeCause::Deadline })
+    }
 }
 
 impl Message for PurgeTopics {

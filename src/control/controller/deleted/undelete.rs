@@ -124,7 +124,11 @@ fn check_name(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
         return invalid(format!("{name} is the name of an internal topic"));
     }
     let key = collision_key(name);
-    if image.topic_ids.keys().any(|other| **other != *name && collision_key(other) == key) {
+    if name.contains(['.', '_'])
+        && image.topic_ids.keys().any(|other| {
+            other.len() == name.len() && **other != *name && collision_key(other) == key
+        })
+    {
         let message = format!(
             "{name} collides with another topic's name, because metrics show '.' as '_'; choose another name with --as"
         );

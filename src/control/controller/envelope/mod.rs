@@ -67,6 +67,9 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<super::losses::ReportLosses>(),
     request::<super::losses::ConfirmLosses>(),
     request::<super::former_offsets::NoteFormerOffsets>(),
+    request::<super::retention_wait::EndWaits>(),
+    request::<super::deleted::KeepOutcomes>(),
+    request::<super::deleted::ForgetOutcomes>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
     #[cfg(any(test, feature = "testing"))]

@@ -33,7 +33,7 @@ use self::symptoms::{View, Views};
 use crate::metadata::MetadataImage;
 use crate::metadata::demotion::{Demotion, Symptom};
 use crate::types::gather::Gather;
-use crate::types::{MetadataIndex, NodeId, TopicIdPartition};
+use crate::types::{MetadataIndex, NodeId, TimestampMs, TopicIdPartition};
 
 /// How long a disk must be slow before its broker is considered at fault. This is longer than a sync stays in a
 /// broker's latency statistics, so that a single slow sync demotes no broker.
@@ -148,6 +148,11 @@ impl Judge {
         }
     }
 
+    /// The wall clock time that most nodes agree on, if they do.
+    pub fn agreed_ms(&self, now: Duration) -> Option<TimestampMs> {
+        self.clocks.agreed_ms(now)
+    }
+
     /// Returns true if the node's last health report covers its broker, and so the state of its disks.
     pub fn watches(&self, node: NodeId) -> bool {
         self.reports.get(&node).is_some_and(|it| it.report.broker.is_some())
@@ -180,8 +185,9 @@ impl Judge {
             self.findings.iter().any(|it| (it.node, it.symptom) == (node, Symptom::NoMetadata));
         let is_behind = self.reports.get(&node).is_some_and(|it| it.advanced_at < it.at);
         // Before its partitions have moved, the list would be long.
-        (is_stale && is_behind && (self.routed.is_some() || !image.demotes()))
-            .then(|| image.with_min_isr().filter(|it| it.1.leader == node).map(|it| it.0).gather())
+        (is_stale && is_behind && (self.routed.is_some() || !image.demotes())).then(|| {
+            image.all_with_min_isr().filter(|it| it.1.leader == node).map(|it| it.0).gather()
+        })
     }
 
     /// Evaluates the latest reports, and decides what the active controller must do. `contacts` must have every member

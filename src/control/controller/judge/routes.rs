@@ -35,7 +35,7 @@ impl Obstacles {
         {
             return Vec::new();
         }
-        let all = image.with_min_isr().filter_map(|(id, state, min_isr)| {
+        let all = image.all_with_min_isr().filter_map(|(id, state, min_isr)| {
             self.reroute(image, id, state, min_isr).or_else(|| self.toward_bucket(image, id, state))
         });
         all.take(REROUTES_MAX).collect()

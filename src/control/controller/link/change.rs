@@ -395,7 +395,7 @@ impl<'a> Edit<'a> {
         }
         // Its clients used the source until now, so the observation of its use begins again.
         if old.is_some_and(|it| it.intent.follows()) && !row.intent.follows() {
-            self.records.extend(TopicUse::removal(self.image, topic.topic_id));
+            self.records.extend(self.image.row_removal::<TopicUse>(&topic.topic_id));
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::draft::Draft;
 use super::{DiskUsage, plan};
-use crate::controller::reassignment::{reassign_one, take_over, without};
+use crate::controller::reassignment::{note_orders, reassign_one, take_over, without};
 use crate::controller::{Reassignment, Refusal, brokers, configs, preferred, throttles};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{
@@ -125,7 +125,13 @@ fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusa
         }
         operation.moves_queued -= 1;
         let id = planned.partition;
-        match is_as_planned(&draft.image, &planned)
+        // A decommission must empty its brokers, and a balance has counted on the room.
+        let is_wanted = draft.image.live_topic(id.topic_id).is_some()
+            || matches!(
+                operation.goal,
+                OperationGoal::Decommission { .. } | OperationGoal::Balance
+            );
+        match (is_wanted && is_as_planned(&draft.image, &planned))
             .then(|| take_over(&draft.image, id, &planned.to))
         {
             Some(Ok(record)) => {
@@ -133,7 +139,8 @@ fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusa
                     // The throttle of the replaced move would hold this one back.
                     draft.extend(throttles::released(&draft.image, &[id]))?;
                 }
-                draft.extend(Vec::from_iter(record))?;
+                let orders = note_orders(&draft.image, record.as_slice());
+                draft.extend(record.into_iter().chain(orders).collect())?;
                 operation.active.push(planned);
             }
             _ => {
@@ -173,7 +180,7 @@ fn conclude(
         }
         OperationGoal::ReplicationFactor { topic_id, factor } => {
             let mut partitions =
-                draft.image.topic_by_id(*topic_id).into_iter().flat_map(|it| &it.partitions);
+                draft.image.live_topic(*topic_id).into_iter().flat_map(|it| &it.partitions);
             partitions.all(|it| !it.is_moving() && it.replicas.len() == usize::from(*factor))
         }
     };

@@ -112,7 +112,7 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
             .map(|it| it.partition.topic_id)
             .collect(),
     };
-    let removals = chosen.into_iter().filter_map(|it| WantedFactor::remove(&draft.image, it));
+    let removals = chosen.into_iter().filter_map(|it| draft.image.row_removal::<WantedFactor>(&it));
     draft.extend(Vec::from_iter(removals))?;
     let has_work = !plan.moves.is_empty() || matches!(new.goal, OperationGoal::Decommission { .. });
     if new.validate_only || !has_work {

@@ -213,7 +213,6 @@ fn a_topic_counts_as_compacted_until_it_is_deleted_wherever_its_policy_was_set()
     for (resource, key) in [
         (ConfigResource::Topic("t".into()), "cleanup.policy"),
         (ConfigResource::Cluster, "log.cleanup.policy"),
-        (ConfigResource::Broker(NodeId(2)), "log.cleanup.policy"),
     ] {
         let mut world = world(2);
         let steps = [("delete", false, 0), ("compact,delete", true, 0), ("delete", true, 1)];

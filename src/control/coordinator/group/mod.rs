@@ -345,7 +345,7 @@ impl StateMachine for GroupShard {
         self.start_share_sessions(context);
         self.start_sessions(context);
         self.start_streams_sessions(context);
-        self.recount_if_due(context.now_ms);
+        self.recount_if_due(context);
         if let Some(usage) = &mut self.usage {
             usage.members.on_loaded();
         }
@@ -358,6 +358,7 @@ impl StateMachine for GroupShard {
     }
 
     fn on_names(&mut self, context: &Context<'_>) -> Vec<Changes<Self>> {
+        self.recount_soon();
         self.move_offsets(context)
     }
 
@@ -379,7 +380,7 @@ impl StateMachine for GroupShard {
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {
-        self.recount_if_due(context.now_ms);
+        self.recount_if_due(context);
         let changes = self.on_wakes(context).and(self.on_sessions_due(context));
         let changes = changes.and(self.on_streams_timeouts(context));
         let changes = changes.and(self.end_share_sessions(context));

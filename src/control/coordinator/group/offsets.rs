@@ -163,13 +163,14 @@ impl Offsets {
         all
     }
 
-    /// The metadata of every committed offset, and of every pending one that will add to them.
+    /// The metadata of every committed offset, and of every pending one that will add to them. Those of deleted topics
+    /// are left out.
     pub(super) fn metadata(&self) -> impl Iterator<Item = &str> {
-        let topics = self.groups.values().flat_map(BTreeMap::values);
-        let committed = topics.flat_map(|topic| topic.partitions.values());
+        let topics = self.groups.values().flatten().filter(|(name, _)| !crate::metadata::deleted::is_hidden(name));
+        let committed = topics.flat_map(|(_, topic)| topic.partitions.values());
         let pending = self.pending.values().flatten().flat_map(move |(group, offsets)| {
             let new = offsets.iter().filter(move |((topic, partition), _)| {
-                self.find(group, topic, *partition).is_none()
+                !crate::metadata::deleted::is_hidden(topic) && self.find(group, topic, *partition).is_none()
             });
             new.map(|(_, written)| &written.committed)
         });

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use super::GroupShard;
+use crate::coordinator::Context;
 use crate::protocol::kafka::OffsetCommitPartition;
 use crate::types::TimestampMs;
 use crate::types::quota::{Claim, Exceeded, Quota, weight};
@@ -77,13 +78,14 @@ impl GroupShard {
         self.usage.as_ref().filter(|usage| usage.is_stale).map(|usage| usage.next_count_ms)
     }
 
-    pub(super) fn recount_if_due(&mut self, now_ms: TimestampMs) {
+    pub(super) fn recount_if_due(&mut self, context: &Context<'_>) {
+        let now_ms = context.now_ms;
         let is_due = self.recount_due_ms().is_some_and(|due_ms| due_ms <= now_ms);
         let Some(names) = is_due.then(|| self.ids()) else { return };
         let Some(usage) = &mut self.usage else { return };
         usage.groups.set(names.iter().map(|name| weight(name)).sum());
         let offsets: u64 = self.offsets.metadata().map(weight).sum();
-        usage.offsets.set(offsets + self.share.partition_count());
+        usage.offsets.set(offsets + self.share.partition_count(context.image));
         let pause_ms = (usage.groups.held() + usage.offsets.held()) / ENTRIES_PER_PAUSE_MS;
         usage.next_count_ms = now_ms + pause_ms.min(PAUSE_MS_MAX).cast_signed();
         usage.is_stale = false;

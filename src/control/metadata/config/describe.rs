@@ -70,7 +70,11 @@ impl MetadataImage {
             let default = self.default_value(def, topic);
             if let Some(name) = def.cluster_name {
                 if *resource != ConfigResource::Cluster {
-                    let of_broker = set(&ConfigResource::Broker(node_id), name);
+                    // A broker shows what was set for it, so that a value which others overrule can be found.
+                    let of_broker = match topic {
+                        Some(_) => self.broker_default(name, node_id).map(str::to_owned),
+                        None => set(&ConfigResource::Broker(node_id), name),
+                    };
                     push(name, ConfigSource::DynamicBroker, of_broker);
                 }
                 let of_cluster = set(&ConfigResource::Cluster, name);

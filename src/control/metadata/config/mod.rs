@@ -8,6 +8,7 @@
 //! [`ConfigResource::Broker`]: crate::types::ConfigResource::Broker
 //! [`ConfigResource::Cluster`]: crate::types::ConfigResource::Cluster
 
+mod broker_defaults;
 mod defs;
 mod describe;
 mod dynamic;

@@ -2,23 +2,24 @@
 
 use std::sync::{Arc, LazyLock};
 
-use super::defs::topic_defs;
+use super::defs::{ConfigDef, topic_def, topic_defs};
+use super::retention::{self, RetentionRules};
 use super::static_defaults::is_inherited;
 use super::topic::TopicConfig;
 use crate::metadata::MetadataImage;
 use crate::metadata::link::MirrorTopic;
 use crate::metadata::tier;
-use crate::types::{ConfigResource, NodeId};
+use crate::types::{ConfigResource, NodeId, TopicId};
 
 impl MetadataImage {
     /// Whether a topic that does not set `key` has `value` on every broker.
     pub fn inherits(&self, key: &str, value: &str) -> bool {
-        let Some(def) = super::topic_def(key) else { return false };
+        let Some(def) = topic_def(key) else { return false };
         let of_broker = |node_id| {
             let name = def.cluster_name?;
-            let dynamic = |of| self.configs.get(&of)?.get(name).map(String::as_str);
-            dynamic(ConfigResource::Broker(node_id))
-                .or(dynamic(ConfigResource::Cluster))
+            let of_cluster = self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(name));
+            self.broker_default(name, node_id)
+                .or(of_cluster.map(String::as_str))
                 .or(self.static_default(name, node_id))
         };
         self.brokers.keys().all(|node_id| of_broker(*node_id).unwrap_or(def.default) == value)
@@ -28,12 +29,28 @@ impl MetadataImage {
     /// then static and built-in ones. Also answers for topics that do not exist. Not for hot paths: keep the result until
     /// a metadata delta names the topic.
     pub fn topic_config(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
-        self.settings_of(topic, node_id, self.mirror_topic(topic))
+        let mut config = self.settings_of(topic, node_id, self.mirror_topic(topic), topic_defs());
+        if let Some(waits) = self.any_topic(topic).and_then(|it| self.rows().get(&it.topic_id)) {
+            Arc::make_mut(&mut config).waits = waits;
+        }
+        config
+    }
+
+    /// What a topic keeps once its waits have ended. It is the same on all brokers.
+    pub(crate) fn retention_rules(&self, id: TopicId) -> Option<RetentionRules> {
+        let (topic, defs) = (&self.topic_by_id(id)?.name, retention::KEYS.map(topic_def));
+        let mirror = self.mirror_topic(topic);
+        Some(RetentionRules::of(&self.settings_of(
+            topic,
+            NodeId::NONE,
+            mirror,
+            defs.into_iter().flatten(),
+        )))
     }
 
     /// As [`MetadataImage::topic_config`], but without the values that a cluster link imposes on a mirror topic.
     pub(crate) fn configured_settings(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
-        self.settings_of(topic, node_id, None)
+        self.settings_of(topic, node_id, None, topic_defs())
     }
 
     fn settings_of(
@@ -41,25 +58,26 @@ impl MetadataImage {
         topic: &str,
         node_id: NodeId,
         mirror: Option<MirrorTopic>,
+        defs: impl IntoIterator<Item = &'static ConfigDef>,
     ) -> Arc<TopicConfig> {
         static BUILT_IN: LazyLock<Arc<TopicConfig>> = LazyLock::new(Arc::default);
         let of_topic = self.topic_configs(topic);
-        let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
+        let has_defaults = |id: &NodeId| self.configs.contains_key(&ConfigResource::Broker(*id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
         if of_topic.is_none()
             && mirror.is_none()
-            && of_broker.is_none()
+            && !self.brokers.keys().chain([&node_id]).any(has_defaults)
             && of_cluster.is_none()
             && !self.has_static_defaults()
         {
             return BUILT_IN.clone();
         }
         let mut settings = TopicConfig::default();
-        for def in topic_defs() {
-            let own = of_topic.and_then(|configs| configs.get(def.name));
+        for def in defs {
+            let own = of_topic.and_then(|configs| configs.get(def.name)).map(String::as_str);
             let default = || {
                 let name = def.cluster_name?;
-                of_broker.and_then(|it| it.get(name)).or_else(|| of_cluster?.get(name))
+                self.broker_default(name, node_id).or_else(|| Some(of_cluster?.get(name)?))
             };
             let of_file = || {
                 // Storage has the static durability already: recovery needs it before the registration.
@@ -67,7 +85,7 @@ impl MetadataImage {
                 let value = self.static_default(name, node_id)?;
                 is_inherited(topic, def, value).then_some(value)
             };
-            if let Some(value) = own.or_else(default).map(String::as_str).or_else(of_file) {
+            if let Some(value) = own.or_else(default).or_else(of_file) {
                 settings.set(def.name, value);
             }
         }
@@ -88,7 +106,7 @@ impl MetadataImage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, schemas, topic_def, validate_topic};
+    use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, schemas, validate_topic};
     use crate::metadata::sync_quorum::SYNC_REPLICAS;
 
     #[test]

@@ -1,10 +1,12 @@
 //! The topic configs that decide which records retention and compaction may delete, and how two sets of them compare.
 
+use serde::{Deserialize, Serialize};
+
 use super::defs::topic_def;
 use super::topic::{CleanupPolicy, TopicConfig};
 use crate::types::TimestampMs;
 
-const KEYS: [&str; 6] = [
+pub(super) const KEYS: [&str; 6] = [
     "cleanup.policy",
     "retention.ms",
     "retention.bytes",
@@ -19,7 +21,7 @@ pub fn is_retention_key(key: &str) -> bool {
 }
 
 /// In every number, a higher value keeps records longer. An unlimited retention is `i64::MAX`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionRules {
     policy: CleanupPolicy,
     retention_ms: TimestampMs,
@@ -66,6 +68,11 @@ impl RetentionRules {
             min_compaction_lag_ms: self.min_compaction_lag_ms.max(other.min_compaction_lag_ms),
             max_compaction_lag_ms: self.max_compaction_lag_ms.max(other.max_compaction_lag_ms),
         }
+    }
+
+    /// Whether these rules may delete a record that `other` keeps.
+    pub fn is_stricter_than(self, other: Self) -> bool {
+        self.union(other) != self
     }
 
     /// Returns `config` with these rules in place of its own.

@@ -21,7 +21,7 @@ pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 pub(crate) const ELECTION_KEYS: [&str; 4] =
     [MIN_ISR, UNCLEAN_ELECTION, RECOVERY_TIMEOUT, AUTO_DEMOTION];
 
-const CLEANUP_POLICY: &str = "log.cleanup.policy";
+pub(super) const CLEANUP_POLICY: &str = "log.cleanup.policy";
 /// The broker settings that delete records. Followers copy their leader's deletions, so brokers must agree on these
 /// settings: a mistake in one broker's file must not empty every replica.
 pub(super) const RETENTION_KEYS: [&str; 6] = [
@@ -34,14 +34,15 @@ pub(super) const RETENTION_KEYS: [&str; 6] = [
 ];
 
 impl StaticConfig {
-    /// The static topic defaults, group settings and schema registry settings that this node states in its
-    /// registration.
+    /// The static topic defaults, group settings, schema registry settings and retention interval that this node
+    /// states in its registration.
     pub fn advertised(&self) -> BTreeMap<String, String> {
         let names = cluster_defs().filter_map(|def| def.cluster_name);
         let defaults = names
             .filter_map(|name| Some((name, validate_cluster(name, self.explicit(name)?).ok()?)));
         let others = super::group_defs::broker_settings()
             .chain(super::schemas::ADVERTISED)
+            .chain([crate::types::settings::keys::RETENTION_CHECK])
             .filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
         defaults.chain(others).map(|(name, value)| (name.to_owned(), value)).collect()
     }
@@ -53,7 +54,7 @@ impl RegisterBrokerRecord {
         StaticConfig::new(&self.features.static_defaults)
     }
 
-    pub(super) fn static_default(&self, name: &str) -> Option<&str> {
+    pub(crate) fn static_default(&self, name: &str) -> Option<&str> {
         self.features.static_defaults.get(name).map(String::as_str)
     }
 }
@@ -117,7 +118,10 @@ impl MetadataImage {
     /// Whether the retention and `min.insync.replicas` defaults that the brokers agree on are the same in both images.
     pub(crate) fn has_same_agreed_defaults(&self, other: &Self) -> bool {
         let mut keys = RETENTION_KEYS.into_iter().chain([MIN_ISR]);
-        keys.all(|key| self.agreed_default(key) == other.agreed_default(key))
+        keys.all(|key| {
+            self.agreed_default(key) == other.agreed_default(key)
+                && self.broker_default(key, NodeId::NONE) == other.broker_default(key, NodeId::NONE)
+        })
     }
 
     /// The election and retention settings for which the static configs of other brokers override the value of broker
@@ -137,7 +141,7 @@ impl MetadataImage {
 }
 
 /// Ranks a value of an election or retention setting. The higher the rank, the lower the risk of losing records.
-fn safety(value: &str) -> i64 {
+pub(super) fn safety(value: &str) -> i64 {
     match value {
         "false" => i64::MAX,
         unlimited if unlimited.starts_with('-') => i64::MAX,

@@ -10,6 +10,7 @@ use super::static_defaults::{MIN_ISR, UNCLEAN_ELECTION, is_inherited};
 use super::throttle::ThrottledReplicas;
 use super::list_items;
 use crate::metadata::MetadataImage;
+use crate::metadata::retention_wait::RetentionWaits;
 use crate::metadata::sync_quorum::{SYNC_REPLICAS, SyncReplicas};
 use crate::metadata::tier::{self, TopicTiering};
 use crate::record::Compression;
@@ -34,7 +35,7 @@ pub enum TimestampType {
 }
 
 /// What happens to old segments; both may hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct CleanupPolicy {
     /// Only the last record of each key stays.
     pub compact: bool,
@@ -107,6 +108,8 @@ pub struct TopicConfig {
     /// True for a protected mirror topic. It does not adopt its source's log start offset, which a trim can have moved,
     /// and applies its retention configs instead.
     pub keeps_own_start: bool,
+    /// The replaced retention rules that are still in force. Delete only by [`TopicConfig::in_force`].
+    pub waits: RetentionWaits,
     pub sync_replicas: SyncReplicas,
     pub tier: TopicTiering,
     /// The schema validation configs, for keys (index 0) and for values (index 1).
@@ -154,6 +157,7 @@ impl Default for TopicConfig {
             sync_replicas: SyncReplicas::default(),
             tier: TopicTiering::default(),
             validation: Default::default(),
+            waits: RetentionWaits::default(),
             invalid: Vec::new(),
         }
     }
@@ -167,8 +171,8 @@ impl TopicConfig {
     }
 
     /// What retention goes by.
-    pub fn retention(&self) -> (CleanupPolicy, TimestampMs, i64) {
-        (self.cleanup_policy, self.retention_ms, self.retention_bytes)
+    pub fn retention(&self) -> (CleanupPolicy, TimestampMs, i64, &RetentionWaits) {
+        (self.cleanup_policy, self.retention_ms, self.retention_bytes, &self.waits)
     }
 
     /// Age at which a segment ends: one with records that must be compacted cannot stay the active one.

@@ -76,6 +76,9 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<Losses>(),
     table::<LossCount>(),
     table::<super::former_offsets::FormerOffsets>(),
+    table::<super::retention_wait::RetentionWaits>(),
+    table::<super::kept_outcome::KeptOutcome>(),
+    table::<super::former_order::FormerOrder>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]
@@ -163,6 +166,11 @@ impl MetadataRecord {
         Self::Row(RowChange::new::<R>(key, None))
     }
 
+    /// Whether this record writes or removes a row of the table of `R`.
+    pub fn changes_row<R: Row>(&self) -> bool {
+        matches!(self, Self::Row(change) if change.table == R::SCHEMA.number)
+    }
+
     /// The row that this record writes, if it belongs to the table of `R`.
     pub fn written_row<R: Row>(&self) -> Option<R> {
         let Self::Row(change) = self else { return None };
@@ -205,6 +213,11 @@ impl MetadataImage {
     /// earlier versions are converted to it.
     pub fn rows<R: Row>(&self) -> Table<R::Key, R> {
         self.table(TableId::Rows(R::SCHEMA.number))
+    }
+
+    /// The record that removes the row of `key`, if there is such a row.
+    pub(crate) fn row_removal<R: Row>(&self, key: &R::Key) -> Option<MetadataRecord> {
+        self.rows::<R>().get(key).map(|_| MetadataRecord::remove_row::<R>(key))
     }
 
     pub(super) fn replay_row(&mut self, change: &RowChange) -> Result<(), String> {

@@ -57,7 +57,7 @@ pub(super) fn judge(
     horizon_ms: Option<TimestampMs>,
     now_ms: TimestampMs,
 ) -> Result<Verdict, ReadError> {
-    let (config, delay_end) = log.expiry_config();
+    let (config, delay_end_ms) = log.expiry_config(now_ms);
     let view = log.view();
     let Some(active) = view.segments.last() else {
         return Ok(Verdict::Wait { until_ms: None, dirt: None });
@@ -65,8 +65,6 @@ pub(super) fn judge(
     if !log.is_as_viewed(&view) {
         return Ok(Verdict::Forget);
     }
-    let delay = delay_end.map(|end| end.saturating_duration_since(crate::types::time::now()));
-    let delay_end_ms = delay.map(|it| now_ms.saturating_add_unsigned(it.as_millis().try_into().unwrap_or(u64::MAX)).saturating_add(1));
     if !config.cleanup_policy.compact {
         return Ok(Verdict::Wait { until_ms: delay_end_ms, dirt: None });
     }

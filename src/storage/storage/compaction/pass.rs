@@ -69,7 +69,7 @@ pub(super) fn clean(
     pace: &mut Pace<'_>,
 ) -> Result<Done, Stop> {
     let view = &dirt.view;
-    let mut pass = Pass { log, view, config: log.expiry_config().0, pace };
+    let mut pass = Pass { log, view, config: log.present_expiry_config(), pace };
     let mut rules = pass.map_keys(dirt, now_ms, map_bytes_max)?;
     rules.delete_retention_ms = pass.config.delete_retention_ms;
     rules.copied_end = view.copied_end;

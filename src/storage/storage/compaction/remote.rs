@@ -26,7 +26,7 @@ impl RemotePass {
         let records_max = u64::try_from(dirty.end - dirty.start).unwrap_or_default();
         let map = OffsetMap::new(dirty.start, records_max, compaction.map_bytes_max());
         let mut rules = Rules::new(map, dirty.start, now_ms);
-        rules.delete_retention_ms = log.expiry_config().0.delete_retention_ms;
+        rules.delete_retention_ms = log.present_expiry_config().delete_retention_ms;
         rules.copied_end = log.end_of_removable_tombstones();
         Some(Self { rules, dirty_start: dirty.start })
     }

@@ -44,8 +44,8 @@ impl PartitionLog {
     /// When the files that this log gives up now are removed.
     pub(in super::super) fn removal_due(&self) -> Instant {
         let delay_ms = self.config.load().file_delete_delay_ms.max(0).cast_unsigned();
-        // A full disk cannot wait for the space.
-        let is_short = self.dir().room.is_full() || (self.is_tiered() && self.is_short_of_space());
+        // A disk that is short of space cannot wait for it.
+        let is_short = self.dir().room.is_full() || self.is_short_of_space();
         now() + Duration::from_millis(if is_short { 0 } else { delay_ms })
     }
 

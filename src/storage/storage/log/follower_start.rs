@@ -42,7 +42,7 @@ impl PartitionLog {
     pub(super) fn adopt_follower_start(&self, now_ms: TimestampMs) -> Result<(), AppendError> {
         let wanted = self.follower_start.load(Ordering::Acquire);
         let (config, upper) =
-            (self.expiry_config().0, wanted.min(self.high_watermark_checkpoint()));
+            (self.expiry_config(now_ms).0, wanted.min(self.high_watermark_checkpoint()));
         let deletes = || config.cleanup_policy.delete && !self.is_tiered() && !self.has_uploads();
         let mut raised = Ok(());
         if upper > self.start_offset() && deletes() {

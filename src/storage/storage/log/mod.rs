@@ -13,7 +13,6 @@ mod base;
 mod close;
 mod copied;
 mod damage;
-mod delay;
 mod discard;
 mod entry;
 mod flush;
@@ -91,7 +90,6 @@ pub struct PartitionLog {
     /// Where its directory is; see `relocate`.
     dir: ArcSwap<LogDir>,
     config: ArcSwap<TopicConfig>,
-    delays: Mutex<Vec<delay::Delay>>,
     page_cache: AtomicBool,
     /// Its topic's configs are known. A log that was found at start does not know them at first.
     is_configured: AtomicBool,
@@ -195,7 +193,6 @@ impl PartitionLog {
             topic_id,
             dir: ArcSwap::new(Arc::clone(dir)),
             config: ArcSwap::new(config),
-            delays: Mutex::default(),
             page_cache: AtomicBool::new(page_cache),
             is_configured: AtomicBool::new(true),
             start_offset: AtomicI64::new(0),
@@ -303,15 +300,14 @@ impl PartitionLog {
     }
     pub fn update_config(&self, config: Arc<TopicConfig>) {
         let page_cache = self.dir().durability_of(&config) == Durability::PageCache;
-        let retention = config.retention();
-        let before = self.config.swap(config);
+        let before = self.config.swap(config.clone());
         self.page_cache.store(page_cache, Ordering::Relaxed);
         if !self.is_configured.swap(true, Ordering::Relaxed) {
             self.retain_by(now());
             if self.has_segment_below_start() {
                 self.on_start_moved();
             }
-        } else if before.retention() != retention {
+        } else if before.retention() != config.retention() {
             self.dir().chores.add(|chores| chores.retention.set(&self.name, now()));
         }
         if self.durable_end_offset() < self.end_offset() {

@@ -8,9 +8,11 @@
 //! Never above the high watermark. A log is looked at again when its oldest segment will have expired, when it has
 //! grown enough, when its configs change: never just because time has passed.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use super::super::housekeeper::LOOK_AGAIN_MAX;
 use super::super::segment::Segment;
 use super::super::{AppendError, Result, fs};
 use super::truncate::into_error;
@@ -92,6 +94,33 @@ impl PartitionLog {
         Ok(self.reclaim_active(&mut writer)?)
     }
 
+    /// The configs by which retention and compaction may delete at `now_ms`, and the time from which others hold.
+    pub fn expiry_config(&self, now_ms: TimestampMs) -> (Arc<TopicConfig>, Option<TimestampMs>) {
+        if crate::types::probes::regressed!(EndWaitsAlone) && self.is_short_of_space() {
+            return (self.config(), None);
+        }
+        self.config().in_force(now_ms)
+    }
+
+    /// The configs by which records may be deleted now. Every wait counts while the time is not confirmed.
+    pub fn present_expiry_config(&self) -> Arc<TopicConfig> {
+        self.expiry_config(self.with_clock(|it| it.expiry_ms()).unwrap_or(TimestampMs::MIN)).0
+    }
+
+    /// The bytes that the end of its waits could free: what would expire, or all that compaction would look at.
+    pub fn held_by_waits(&self, now_ms: TimestampMs) -> u64 {
+        let (config, segments) = (self.config(), self.segments.load_full());
+        let (in_force, Some(_)) = config.clone().in_force(now_ms) else { return 0 };
+        let expired = |config: &TopicConfig| match config.cleanup_policy.delete {
+            true => self.look(config, now_ms).map_or(0, |it| it.expired),
+            false => 0,
+        };
+        let compacts_more = config.cleanup_policy.compact
+            && (!in_force.cleanup_policy.compact || config.min_compaction_lag_ms < in_force.min_compaction_lag_ms);
+        let end = expired(&config).max(if compacts_more { segments.len().saturating_sub(1) } else { 0 });
+        segments.iter().take(end).skip(expired(&in_force)).map(|it| it.size()).sum()
+    }
+
     /// Raises the log start over segments that have expired. Returns when to look again.
     pub(in super::super) fn retain(
         &self,
@@ -101,8 +130,9 @@ impl PartitionLog {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         writer.retention_slack = u64::MAX;
-        let (config, delay_end) = self.expiry_config();
-        if let Some(due) = delay_end {
+        let (config, change_ms) = self.expiry_config(now_ms);
+        if let Some(left) = change_ms.map(|it| Duration::from_millis(it.abs_diff(now_ms))) {
+            let due = now() + left.min(LOOK_AGAIN_MAX);
             self.dir().chores.add(|chores| chores.retention.bring_forward(&self.name, due));
         }
         // The leader of a tiered partition decides for all its replicas.

@@ -326,19 +326,22 @@ fn a_full_directory_removes_a_deleted_log_without_delay() {
 }
 
 #[test]
-fn a_delay_keeps_what_the_old_retention_kept_until_space_is_needed() {
+fn a_wait_keeps_what_the_old_retention_kept_until_its_end() {
+    use crate::metadata::config::retention::RetentionRules;
+    use crate::metadata::retention_wait::{RetentionWaits, Wait};
+
     let mut disk = Disk::new(Durability::PageCache);
     disk.retention_check_interval = Duration::from_secs(3600);
     disk.crash();
     disk.open();
-    let log = disk.create("t", &TopicConfig { retention_ms: 4 * HOUR, ..endless() });
-    fill(&log, 2, wall_ms() - 2 * HOUR);
+    let longer = TopicConfig { retention_ms: 4 * HOUR, ..endless() };
+    let (log, now_ms) = (disk.create("t", &longer), wall_ms());
+    fill(&log, 2, now_ms - 2 * HOUR);
     log.set_high_watermark_checkpoint(log.end_offset());
-    let shorter = TopicConfig { retention_ms: HOUR, ..endless() };
-    log.delay_expiry_by(&shorter);
-    log.update_config(Arc::new(shorter));
-    log.retain(wall_ms()).unwrap();
-    assert_eq!((log.start_offset(), log.expiry_config().0.retention_ms), (0, 4 * HOUR));
-    log.end_delays();
-    wait_until("retention has run", || log.start_offset() == log.end_offset());
+    let waits = RetentionWaits(vec![Wait { rules: RetentionRules::of(&longer), until_ms: now_ms + HOUR }]);
+    log.update_config(Arc::new(TopicConfig { retention_ms: HOUR, waits, ..endless() }));
+    log.retain(now_ms + HOUR).unwrap();
+    assert_eq!((log.start_offset(), log.held_by_waits(now_ms)), (0, log.size()));
+    log.retain(now_ms + HOUR + 1).unwrap();
+    assert_eq!(log.start_offset(), log.end_offset());
 }

@@ -97,9 +97,11 @@ impl ShareGroups {
         Ok(())
     }
 
-    /// How many share-partitions have state.
-    pub(super) fn partition_count(&self) -> u64 {
-        self.groups.values().map(|group| group.partitions.len() as u64).sum()
+    /// How many share-partitions have state, without those of deleted topics.
+    pub(super) fn partition_count(&self, image: &crate::metadata::MetadataImage) -> u64 {
+        let all = self.groups.values().flat_map(|group| group.partitions.keys());
+        all.filter(|id| image.topic_by_id(id.topic_id).is_none_or(|it| !it.is_deleted())).count()
+            as u64
     }
 
     /// The group name as an `Arc<str>`. Reuses the stored allocation if the group exists.

@@ -136,11 +136,11 @@ fn a_reset_needs_an_empty_group_and_fences_the_leader() {
 fn state_ends_with_its_topic_or_its_group_and_not_with_time() {
     let mut bench = at_offset_20();
     bench.pass(30 * 24 * 3_600_000);
-    assert_eq!(bench.shard.share.partition_count(), 4);
+    assert_eq!(bench.shard.share.partition_count(&bench.image), 4);
     bench.replace_topic();
     let changes = bench.run(|shard, context| shard.on_image(context));
     bench.take(changes);
-    assert_eq!(bench.shard.share.partition_count(), 0);
+    assert_eq!(bench.shard.share.partition_count(&bench.image), 0);
     let loaded = call(&mut bench, 1, ShareStateAction::Load);
     assert_eq!(loaded, Err(ErrorCode::UnknownTopicOrPartition), "no member subscribes");
 

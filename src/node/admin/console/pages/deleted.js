@@ -17,7 +17,7 @@ import { button, code, heading, row } from "../ui/widgets.js";
  * @property {number} partition_count
  * @property {string} deleted_by
  * @property {number} deleted_ms
- * @property {number} purge_ms
+ * @property {number | null} purge_ms
  * @property {number | null} size_bytes
  */
 
@@ -79,7 +79,12 @@ const COLUMNS = [
   minor(numberColumn("Size", (it) => it.size_bytes, bytes)),
   minor({ title: "Deleted", kind: "time", cell: (it) => time(it.deleted_ms), order: (it) => it.deleted_ms }),
   minor({ title: "By", cell: (it) => it.deleted_by, order: (it) => it.deleted_by }),
-  { title: "Kept until", kind: "time", cell: (it) => time(it.purge_ms), order: (it) => it.purge_ms },
+  {
+    title: "Kept until",
+    kind: "time",
+    cell: (it) => (it.purge_ms === null ? "its protection is lifted" : time(it.purge_ms)),
+    order: (it) => it.purge_ms ?? Infinity,
+  },
   {
     title: "Actions",
     kind: "actions",
