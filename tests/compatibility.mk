@@ -1,6 +1,6 @@
 # Tests with earlier releases, other clients and other systems.
 
-.PHONY: registry-test usage-test application-test release-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test sso-test exactly-once
+.PHONY: registry-test usage-test undelete-test application-test release-check upgrade-test compat security-test snippets-test ecosystem link-test differential-test bucket-test tier-test alerts-test api-test console-test sso-test exactly-once
 
 # Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
 release-check:
@@ -81,3 +81,8 @@ registry-test:
 # Go, Java and Maven. BIN skips the build.
 usage-test:
 	tests/usage/run $(ARGS)
+
+# Producers and groups of three clients while their topic is undeleted, created again and replaced. ARGS=franz runs one client. Needs
+# Python, Go, Java and Maven. BIN skips the build.
+undelete-test:
+	tests/undelete/run $(ARGS)

@@ -85,6 +85,7 @@ SUITES = [
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
     with_libraries("registry", "tests/registry/run", [VENV, NODE, *JAVA, Need("go", conda="go")]),
     with_libraries("usage", "tests/usage/run", [VENV, *JAVA, Need("go", conda="go")]),
+    with_libraries("undelete", "tests/undelete/run", [VENV, *JAVA, Need("go", conda="go")]),
     with_libraries("link", "tests/link/run", [*JAVA, *debian("openssl")]),
     with_libraries("differential", "tests/differential/run", JAVA),
     with_libraries("bucket", "tests/bucket/run", [NODE, Need("micromamba"), *debian("openssl")]),
