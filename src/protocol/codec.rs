@@ -106,6 +106,14 @@ impl Envelope {
         }
     }
 
+    /// The values of a file to which sealed values were appended, up to the first that is torn or damaged.
+    pub fn open_each<T: DeserializeOwned>(&self, mut bytes: &[u8]) -> impl Iterator<Item = T> {
+        std::iter::from_fn(move || {
+            let size = usize::try_from(u64::from_be_bytes(bytes.get(6..14)?.try_into().ok()?)).ok()?;
+            self.open(bytes.split_off(..size.checked_add(ENVELOPE_SIZE)?)?).ok()
+        })
+    }
+
     fn unreadable(&self, version: u16) -> Error {
         let reason = format!("version {version} cannot be read as version {}", self.version);
         Error::Malformed { what: self.what, reason }

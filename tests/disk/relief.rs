@@ -59,9 +59,11 @@ async fn a_short_follower_takes_only_what_helps_and_the_review_foresees_it() {
     }
     command(cluster, "topic delete --yes small-deleted", 0);
     command(cluster, "topic config --yes small-lowered --set retention.ms=1", 0);
-    disks.volume(3).fill(22 * MB).expect(POSSIBLE);
+    disks.volume(3).fill(28 * MB).expect(POSSIBLE);
     let warning = "cannot be undeleted: broker 3 is short of disk space";
     until(&disks, "topic delete large-deleted --dry-run", warning, true).await;
+    // The broker has just measured its disk, and must not judge the purge by that figure.
+    disks.volume(3).fill(22 * MB).expect(POSSIBLE);
     assert!(command(cluster, "topic delete large-deleted", 2).contains("pass --yes"));
     assert!(!command(cluster, "topic delete large-deleted --yes", 0).contains("undoes"));
     until(&disks, "topic list --deleted", "large-deleted", false).await;
@@ -104,5 +106,28 @@ async fn a_purge_that_frees_nothing_is_the_last_while_the_disk_takes_writes() {
     fs::remove_dir_all(snapshot).expect(POSSIBLE);
     until(&disks, "cluster status", "space-not-freed", false).await;
     command(cluster, "topic undelete second third", 0);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_that_are_short_together_take_one_topic_between_them() {
+    let disks = start(&[]).await;
+    let cluster = &disks.cluster;
+    let topics = ["first", "second", "third"];
+    for topic in topics {
+        create(&disks, topic, 900_000).await;
+    }
+    command(cluster, "topic create timer", 0);
+    command(cluster, "topic delete --yes first second third", 0);
+    for node in 1..=3 {
+        disks.volume(node).fill(30 * MB).expect(POSSIBLE);
+    }
+    until(&disks, "topic list --deleted", "first", false).await;
+    // Every broker looks at its disk several times within this window.
+    command(cluster, "broker config --yes --set topic.undelete.window.ms=5s", 0);
+    command(cluster, "topic delete --yes timer", 0);
+    until(&disks, "topic list --deleted", "timer", false).await;
+    let kept = command(cluster, "topic list --deleted", 0);
+    assert_eq!(topics.map(|it| kept.contains(it)), [false, true, true]);
     cluster.finish();
 }

@@ -137,11 +137,12 @@ impl Renames {
         let mut jobs = Vec::from_iter(jobs.into_values());
         // The keys are addresses, and the simulator needs the same order in every run.
         jobs.sort_unstable_by_key(|job| job[0].0.id());
+        let form = image.form();
         for job in jobs {
             mark!("a log is renamed");
             let (logs, ended, news) = (self.logs.clone(), self.ended.clone(), self.news.clone());
             tokio::task::spawn_blocking(move || {
-                let renamed = logs.rename(job);
+                let renamed = logs.rename(job, form);
                 ended.lock().extend(renamed);
                 news.send_replace(());
             });

@@ -115,7 +115,7 @@ impl ClientCall for ForeseePurges {
                 .live_topic(*id)
                 .is_some_and(|it| service.allows(context, Describe, Resource::Topic(&it.name)))
         });
-        Ok(BrokerAnswer::new(service, service.broker.purged_if_deleted(&self.0)))
+        Ok(BrokerAnswer::new(service, service.broker.clone().purged_if_deleted(self.0).await))
     }
 }
 

@@ -474,12 +474,21 @@ impl LogDirs {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let short = online.filter_map(|dir| {
             let lack = (*dir.lack.lock()).filter(|_| dir.blocked_ms.load(Ordering::Relaxed) == 0)?;
-            let is_removing = dir.chores.work.lock().next_removal().is_some();
+            let is_removing = dir.chores.work.lock().next_removal().is_some() || dir.is_removing.load(Ordering::SeqCst);
             let logs = Vec::from_iter(dir.logs.lock().values().cloned());
             let is_full = dir.is_out_of_space.load(Ordering::Relaxed);
             Some(ShortDir { path: dir.path.clone(), lack, is_full, is_removing, logs })
         });
         short.collect()
+    }
+
+    /// Those of [`LogDirs::short_of_space`] that still are, with their present figures. Asks the disks.
+    pub fn measure_shortages(&self) -> Vec<ShortDir> {
+        let measured = self.short_of_space().into_iter().filter_map(|short| {
+            let room = &self.find_online(&short.path).ok()?.room;
+            Some(ShortDir { lack: room.lack(&short.path)?, is_full: room.shortage(&short.path).is_some(), ..short })
+        });
+        measured.collect()
     }
 
     /// Whether an online directory had no room even for followers when the housekeeper last checked.

@@ -11,7 +11,7 @@ use super::log_dir::{
     CLEAN_ENDS, CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, partition_dir,
 };
 use super::manifest::{LogEntries, LogEntry, Manifest, Offsets};
-use super::{Result, fs};
+use super::{Result, fs, rename_list};
 use crate::metadata::deleted::{hidden_name, is_hidden};
 use crate::types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 
@@ -116,6 +116,7 @@ pub(super) struct Expectation {
     checkpoints: [OffsetMap; 4],
     mark: Option<BrokerEpoch>,
     has_recovery_points: bool,
+    pub(super) has_renames: bool,
     /// True if the node's previous run kept a manifest (the list of logs in this log directory) that is now missing or
     /// invalid.
     pub(super) lost_manifest: bool,
@@ -128,9 +129,6 @@ impl Expectation {
         mut manifest: Option<Manifest>,
         kept_page_cache: bool,
     ) -> Result<Self> {
-        if let Some(manifest) = &mut manifest {
-            Self::forget_unused_names(dir, &mut manifest.logs);
-        }
         let mark = fs::read_lossy(&dir.join(CLEAN_SHUTDOWN))?
             .and_then(|content| serde_json::from_slice::<CleanShutdown>(&content).ok())
             .filter(|mark| mark.version == 0)
@@ -142,13 +140,18 @@ impl Expectation {
                 read => *offsets = read?,
             }
         }
+        let has_renames = rename_list::apply(dir, manifest.as_mut(), &mut checkpoints)?;
+        if let Some(manifest) = &mut manifest {
+            Self::forget_unused_names(dir, &mut manifest.logs);
+        }
         let (path, has_recovery_points) = (dir.to_path_buf(), dir.join(RECOVERY_POINTS).exists());
         Ok(Self {
             path,
             manifest,
             checkpoints,
             mark,
-            has_recovery_points,
+            has_recovery_points: has_recovery_points || has_renames,
+            has_renames,
             lost_manifest: false,
             kept_page_cache,
         })

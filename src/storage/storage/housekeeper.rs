@@ -123,7 +123,9 @@ fn do_chores(
     cool(dir, due);
     // First: until a deletion is listed, only its directory tells of it.
     write_deleted_replicas(dir, due);
+    dir.is_removing.store(dir.chores.work.lock().next_removal().is_some(), Ordering::SeqCst);
     remove_doomed(dir, due);
+    dir.is_removing.store(false, Ordering::SeqCst);
 }
 
 fn next_deadline(dir: &LogDir, chores: &Chores, due: &Timetable) -> Option<Instant> {

@@ -102,6 +102,8 @@ pub(super) struct LogDir {
     /// One writer of a checkpoint at a time.
     pub(super) manifest: Mutex<Option<ManifestWriter>>,
     /// Locked only under `manifest`.
+    pub(super) renames: Mutex<super::rename_list::RenameList>,
+    /// Locked only under `manifest`.
     spares: Mutex<Spares>,
     /// Links lead from here to another file system, which `syncfs` does not cover.
     pub(super) spans_devices: AtomicBool,
@@ -115,6 +117,8 @@ pub(super) struct LogDir {
     pub(super) is_out_of_space: AtomicBool,
     /// Whether followers are refused too.
     pub(super) refuses_replication: AtomicBool,
+    /// Whether the housekeeper is removing deleted files now.
+    pub(super) is_removing: AtomicBool,
     /// What the directory lacked when the housekeeper last looked.
     pub(super) lack: Mutex<Option<super::room::Lack>>,
 }
@@ -247,6 +251,8 @@ impl LogDir {
             compaction: Arc::clone(compaction),
             outdated: Mutex::default(),
             second_names: Mutex::default(),
+            renames: Mutex::default(),
+            is_removing: AtomicBool::new(false),
             lack: Mutex::default(),
             deleted: Arc::default(),
             deleted_generation: Mutex::default(),
@@ -410,6 +416,8 @@ impl LogDir {
     pub(super) fn write_checkpoints(&self, checkpoints: &[Checkpoint]) -> Result<()> {
         let mut manifest = self.manifest.lock();
         self.check_online()?;
+        let mut renames = self.renames.lock();
+        let checkpoints = if renames.exists() { &Checkpoint::ALL } else { checkpoints };
         if checkpoints.contains(&Checkpoint::HighWatermarks) {
             self.high_watermarks_moved.store(false, Ordering::Release);
         }
@@ -434,6 +442,10 @@ impl LogDir {
             let offsets = named().map(|(name, it, _)| (name.clone(), checkpoint.of(it)));
             let offsets: OffsetMap = offsets.filter(|(_, offset)| *offset > 0).collect();
             self.write_offsets(checkpoint, &offsets).map_err(|error| self.fail_unless_full(error))?;
+        }
+        // The list overrules these files, so their offsets count only when it has gone.
+        renames.remove(&self.path).map_err(|error| self.fail(error))?;
+        for &checkpoint in checkpoints {
             for (offsets, log) in &logs {
                 match checkpoint {
                     Checkpoint::RecoveryPoints => {

@@ -39,7 +39,7 @@ pub(super) struct Manifest {
     /// A random id shared by the successive manifests of a log directory. The `generation` counters of two manifests
     /// are comparable only if this id is the same.
     series: Uuid,
-    generation: u64,
+    pub(super) generation: u64,
     /// The broker epoch, if the manifest was written by a clean shutdown.
     pub(super) clean_shutdown: Option<BrokerEpoch>,
     pub(super) logs: LogEntries,
@@ -221,7 +221,7 @@ pub(super) struct ManifestWriter {
     owner: Owner,
     directory_id: DirectoryId,
     series: Uuid,
-    generation: u64,
+    pub(super) generation: u64,
     /// True if `.lock` durably holds the current `series` id and `journal`. The number of a later manifest can then be
     /// written there without a sync, because an outdated number in `.lock` invalidates no manifest.
     is_note_synced: bool,

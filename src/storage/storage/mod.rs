@@ -43,6 +43,7 @@ mod ownership;
 mod placement;
 mod producers;
 mod progress;
+mod rename_list;
 mod recovery_progress;
 mod release;
 pub mod remote;

@@ -142,6 +142,7 @@ fn open_dir(
     let kept_page_cache = opener == Opener::Broker { kept_page_cache: true };
     let mut expected = Expectation::read(path, manifest, kept_page_cache)?;
     expected.lost_manifest = lost_manifest;
+    *dir.renames.lock() = super::rename_list::RenameList::found(expected.has_renames);
     journal::recover(&expected, Some(&lock))?;
     if expected.has_stale_mark() {
         warn!(dir = %path.display(), "stale clean-shutdown mark ignored");

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use self::choice::choose;
+use super::Broker;
 use super::conditions::{Observation, Observations, kinds};
-use super::{Broker, disk_watch};
 use crate::controller::deleted::{PurgeCause, PurgeTopics};
 use crate::controller::envelope::Request;
 use crate::controller::retention_wait::EndWaits;
@@ -24,7 +24,7 @@ use crate::metadata::deleted::SoftDeletion;
 use crate::metadata::retention_wait::RetentionWaits;
 use crate::storage::{PartitionLog, ShortDir};
 use crate::types::log::{debug, warn};
-use crate::types::tasks::sleep;
+use crate::types::tasks::{sleep, spawn_blocking};
 use crate::types::{TopicId, time};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,23 +73,29 @@ fn by_topic(dir: &ShortDir, size: impl Fn(&Arc<PartitionLog>) -> u64) -> BTreeMa
     sizes
 }
 
-/// Runs until the broker is gone. It has no timer while there is nothing to give up.
+/// Runs until the broker is gone. It has no timer while the metadata has no deleted topic and no wait.
 pub(super) async fn keep_room(broker: Weak<Broker>) {
     let Some(mut images) = broker.upgrade().map(|it| it.control.images()) else { return };
     let has_safeguards = |image: &Arc<MetadataImage>| {
         !image.rows::<SoftDeletion>().is_empty() || !image.rows::<RetentionWaits>().is_empty()
     };
+    let mut waits = images.borrow().rows::<RetentionWaits>();
     while images.wait_for(has_safeguards).await.is_ok() {
         sleep(CHECK_INTERVAL).await;
+        let before = std::mem::replace(&mut waits, images.borrow().rows());
+        if waits.changes_since(&before).any(|(_, row)| row.is_none()) {
+            // A wait that another broker has ended may free enough here too.
+            sleep(SETTLING_TIME).await;
+        }
         let Some(broker) = broker.upgrade() else { return };
         let (short, control) = (broker.logs.short_of_space(), broker.control.clone());
         broker.relief.0.lock().retain(|path, _| short.iter().any(|it| it.path == *path));
-        let Some((path, attempt, requests)) = short.iter().find_map(|dir| broker.plan_relief(dir))
-        else {
-            continue;
-        };
         let (principal, weak) = (format!("broker-{}", broker.node_id()), Arc::downgrade(&broker));
-        drop((broker, short));
+        drop(short);
+        let plan = |broker: &Broker, image: &MetadataImage, short: Vec<ShortDir>| {
+            short.iter().find_map(|dir| broker.plan_relief(dir, image))
+        };
+        let Some((path, attempt, requests)) = broker.with_shortages(plan).await else { continue };
         let mut is_done = false;
         for request in requests {
             let answer =
@@ -110,6 +116,21 @@ pub(super) async fn keep_room(broker: Weak<Broker>) {
 }
 
 impl Broker {
+    /// Runs `judge` on a thread that may wait for a disk, if a directory is short of space. The disks are measured after
+    /// the image is taken, so the space of a topic that it lacks is either free or being freed.
+    async fn with_shortages<T: Default + Send + 'static>(
+        self: Arc<Self>,
+        judge: impl FnOnce(&Self, &MetadataImage, Vec<ShortDir>) -> T + Send + 'static,
+    ) -> T {
+        if self.logs.short_of_space().is_empty() {
+            return T::default();
+        }
+        let image = self.image();
+        spawn_blocking(move || judge(&self, &image, self.logs.measure_shortages()))
+            .await
+            .unwrap_or_default()
+    }
+
     /// Whether `dir` must wait for its last attempt to take effect. One that has freed nothing, as under a snapshot,
     /// stops further ones while clients can write.
     fn awaits_relief(&self, dir: &ShortDir) -> bool {
@@ -135,17 +156,20 @@ impl Broker {
             let is_waiting =
                 waits.get(&id).is_some() && image.live_topic(id).is_some() && !going.contains(&id);
             let now_ms = now_ms.filter(|_| is_waiting);
-            now_ms.map_or(0, |now_ms| disk_watch::on_log(log, || log.held_by_waits(now_ms)))
+            now_ms.map_or(0, |now_ms| log.held_by_waits(now_ms))
         });
         choose(dir.lack, deleted.filter_map(|id| Some((id, *sizes.get(&id)?))).chain(held))
     }
 
-    fn plan_relief(&self, dir: &ShortDir) -> Option<(PathBuf, Attempt, Vec<ControllerRequest>)> {
+    fn plan_relief(
+        &self,
+        dir: &ShortDir,
+        image: &MetadataImage,
+    ) -> Option<(PathBuf, Attempt, Vec<ControllerRequest>)> {
         if dir.is_removing || self.awaits_relief(dir) {
             return None;
         }
-        let (image, node_id) = (self.image(), self.node_id());
-        let chosen = self.choose_for(dir, &image, &[]);
+        let (chosen, node_id) = (self.choose_for(dir, image, &[]), self.node_id());
         let topics = BTreeSet::from_iter(chosen.iter().map(|it| it.0));
         let (live, deleted): (BTreeSet<_>, BTreeSet<_>) =
             topics.iter().partition(|id| image.live_topic(**id).is_some());
@@ -167,10 +191,12 @@ impl Broker {
     }
 
     /// Those of the live `topics` that this broker would have purged at once, if they were deleted now.
-    pub fn purged_if_deleted(&self, topics: &[TopicId]) -> BTreeSet<TopicId> {
-        let (image, short) = (self.image(), self.logs.short_of_space());
-        let chosen = short.iter().flat_map(|dir| self.choose_for(dir, &image, topics));
-        chosen.map(|(id, _)| id).filter(|id| topics.contains(id)).collect()
+    pub async fn purged_if_deleted(self: Arc<Self>, topics: Vec<TopicId>) -> BTreeSet<TopicId> {
+        self.with_shortages(move |broker, image, short| {
+            let chosen = short.iter().flat_map(|dir| broker.choose_for(dir, image, &topics));
+            chosen.map(|(id, _)| id).filter(|id| topics.contains(id)).collect()
+        })
+        .await
     }
 
     pub(super) fn observe_relief(&self, found: &mut Observations) {

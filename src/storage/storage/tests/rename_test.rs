@@ -1,5 +1,6 @@
 //! Renaming logs, and what a crash at any point of it leaves.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use rustix::io::Errno;
 use super::test_support::{append, idempotent_batch, name, read_all, small_config, wait_until};
 use crate::metadata::config::Durability;
 use crate::metadata::deleted::hidden_name;
+use crate::protocol::envelope::Form;
 use crate::storage::fs::tape::{Crash, Fault, Kind, Tape};
 use crate::storage::start::Opener;
 use crate::storage::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageConfig};
@@ -54,7 +56,16 @@ fn create(dirs: &LogDirs, id: TopicId, batches: i32) -> Arc<PartitionLog> {
 }
 
 fn rename(dirs: &LogDirs, log: &Arc<PartitionLog>, topic: Arc<str>) -> Arc<PartitionLog> {
-    let (_, renamed) = dirs.rename(vec![(log.clone(), topic)]).pop().unwrap();
+    rename_at(Form::Current, dirs, log, topic)
+}
+
+fn rename_at(
+    form: Form,
+    dirs: &LogDirs,
+    log: &Arc<PartitionLog>,
+    topic: Arc<str>,
+) -> Arc<PartitionLog> {
+    let (_, renamed) = dirs.rename(vec![(log.clone(), topic)], form).pop().unwrap();
     let renamed = renamed.unwrap();
     renamed.update_config(Arc::new(small_config()));
     renamed
@@ -139,7 +150,13 @@ fn a_power_loss_keeps_what_was_written_after_the_rename_of_an_emptied_log() {
 /// A deletion, a new topic of the name, and an undelete that replaces it.
 #[test]
 fn every_crash_during_a_swap_of_names_leaves_each_log_once_and_whole() {
-    for durability in [Durability::Fsync, Durability::PageCache] {
+    for (durability, form) in [
+        (Durability::Fsync, Form::Current),
+        (Durability::PageCache, Form::Current),
+        (Durability::Fsync, Form::Level8),
+    ] {
+        let rename =
+            |dirs: &LogDirs, log: &Arc<PartitionLog>, topic| rename_at(form, dirs, log, topic);
         let root = temp();
         let tape = Tape::record(root.path());
         let (dirs, _) = open(root.path(), durability, false);
@@ -177,6 +194,51 @@ fn every_crash_during_a_swap_of_names_leaves_each_log_once_and_whole() {
     }
 }
 
+/// Has the housekeeper write the checkpoints, after which it pauses before the next.
+fn put_off_checkpoints(log: &PartitionLog) {
+    log.dir().chores.add(|chores| chores.clean_ends = true);
+    wait_until("the checkpoints", || !log.dir().chores.work.lock().clean_ends);
+    drop(log.dir().manifest.lock());
+}
+
+#[test]
+fn without_the_manifest_a_successor_still_gets_no_offsets_of_a_renamed_log() {
+    let root = temp();
+    let tape = Tape::record(root.path());
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    let old = create(&dirs, OLD, 20);
+    old.raise_start_offset(4).unwrap();
+    wait_until("the log start", || old.durable_start_offset() == 4);
+    put_off_checkpoints(&old);
+    rename(&dirs, &old, hidden_name(OLD));
+    let new = create(&dirs, NEW, 2);
+    new.flush_soon();
+    wait_until("the sync", || new.flushed_offset() == 6);
+    let after = temp();
+    tape.restore(tape.len(), Crash::Killed, after.path());
+    std::fs::remove_file(after.path().join("kontiki-manifest")).unwrap();
+    let (_dirs, logs) = open(after.path(), Durability::Fsync, true);
+    let found = logs.iter().map(|it| (it.topic_id(), (it.start_offset(), it.end_offset())));
+    assert_eq!(BTreeMap::from_iter(found), [(OLD, (4, 60)), (NEW, (0, 6))].into());
+    assert!(!after.path().join("kontiki-renames").exists());
+}
+
+#[test]
+fn a_rename_and_a_successor_leave_the_manifest_of_the_other_logs_alone() {
+    let root = temp();
+    let (dirs, _) = open(root.path(), Durability::Fsync, false);
+    let old = create(&dirs, OLD, 2);
+    let dir = old.dir();
+    let generation = || dir.manifest.lock().as_ref().unwrap().generation;
+    let mut log = old;
+    let before = generation();
+    for number in 2..22 {
+        rename(&dirs, &log, hidden_name(log.topic_id()));
+        log = create(&dirs, Uuid([number; 16]), 1);
+    }
+    assert!(generation() - before < 10, "{} manifests for 20 renames", generation() - before);
+}
+
 #[test]
 fn a_rename_that_finds_no_room_leaves_the_log_usable_and_can_be_repeated() {
     for kind in [Kind::Create, Kind::Rename] {
@@ -185,7 +247,8 @@ fn a_rename_that_finds_no_room_leaves_the_log_usable_and_can_be_repeated() {
             let (dirs, _) = open(root.path(), Durability::Fsync, false);
             let (log, tape) = (create(&dirs, OLD, 5), Tape::record(root.path()));
             tape.fail(Fault { kind, after, errno: Errno::NOSPC, is_partial: false });
-            let (_, result) = dirs.rename(vec![(log.clone(), hidden_name(OLD))]).pop().unwrap();
+            let (_, result) =
+                dirs.rename(vec![(log.clone(), hidden_name(OLD))], Form::Current).pop().unwrap();
             tape.mend();
             assert_eq!(dirs.offline().len(), 0, "{kind:?} after {after}");
             let log = result.unwrap_or_else(|_| {
@@ -210,7 +273,8 @@ fn a_name_that_is_in_use_is_refused_and_nothing_changes() {
     std::fs::create_dir(root.path().join("u-0")).unwrap();
     std::fs::write(root.path().join("u-0/notes"), "mine").unwrap();
     for (topic, reason) in [("t", "belongs to another topic"), ("u", "is in the way")] {
-        let (_, result) = dirs.rename(vec![(hidden.clone(), topic.into())]).pop().unwrap();
+        let (_, result) =
+            dirs.rename(vec![(hidden.clone(), topic.into())], Form::Current).pop().unwrap();
         assert!(result.unwrap_err().to_string().contains(reason), "{topic}");
     }
     write(&hidden, 1);
