@@ -46,7 +46,7 @@ pub(super) fn records(image: &MetadataImage, after: &MetadataImage) -> Vec<Metad
     }
     let mut topics = BTreeSet::from_iter(scopes.iter().flat_map(|it| image.topics_in(it)));
     let deleted = image.deleted_topics();
-    let deleted = deleted.iter().filter(|(_, row)| !image.protections_of(&row.name).is_empty());
+    let deleted = deleted.iter().filter(|(_, row)| image.is_protected(row));
     topics.extend(deleted.map(|(topic, _)| &*topic.name));
     let mut configs = Vec::new();
     for topic in topics {

@@ -196,8 +196,8 @@ pub(super) fn check_configs(
     } else {
         image.deleted_topics()
     };
-    let deleted = deleted.iter().map(|(topic, row)| (&*topic.name, row.name.as_str()));
-    let deleted = deleted.filter(|(_, name)| !image.protections_of(name).is_empty());
+    let deleted = deleted.iter().filter(|(_, row)| image.is_protected(row));
+    let deleted = deleted.map(|(topic, row)| (&*topic.name, row.name.as_str()));
     let topics = Vec::from_iter(live.into_iter().map(|it| (it, it)).chain(deleted));
     check_kept([image, &after], &topics)?;
     let of_old_brokers = super::bridge_8::unfolded([image, &after]);

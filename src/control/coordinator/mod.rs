@@ -63,18 +63,14 @@ pub trait StateMachine: Send + Sized + 'static {
         Vec::new()
     }
 
-    /// When the work began that `effect` completes, by the wall clock.
-    fn began_ms(&self, _effect: &Self::Effect) -> TimestampMs {
-        0
-    }
-
     /// When [`StateMachine::on_time`] is due, on the clock of [`Context::now_ms`].
     fn next_deadline_ms(&self) -> Option<TimestampMs>;
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self>;
 
-    /// While suspended, [`StateMachine::on_time`] deletes nothing because of its age. Time-outs go on.
-    fn suspend_expiry(&mut self, _is_suspended: bool) {}
+    /// The latest time by which [`StateMachine::on_time`] may delete something because of its age; with `None` it deletes
+    /// nothing. That time can be far too early, so nothing is stamped or timed out by it.
+    fn set_expiry_limit(&mut self, _limit_ms: Option<TimestampMs>) {}
 }
 
 /// Everything an operation may depend on beside the machine and the request.

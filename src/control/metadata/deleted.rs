@@ -115,8 +115,24 @@ impl Row for UndeletedAfter {
     }
 }
 
-/// The topics that were deleted under one name and are not purged, oldest first, each with the time of that deletion.
-/// They stay listed after an undelete, because open transactions refer to their partitions by the former name.
+/// The time at which a topic was last deleted under a name, by name and topic id. The row stays after an undelete,
+/// because clients, committed offsets and brokers that were down may still know the topic by that name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerName(pub TimestampMs);
+
+impl Message for FormerName {
+    const SCHEMA: Schema = Schema { name: "FormerName", number: 239, version: 1, level: 9 };
+}
+
+impl Row for FormerName {
+    type Key = (String, TopicId);
+
+    fn describe(_: &MetadataImage, _: &Self::Key, _: Option<&Self>) -> Option<String> {
+        None
+    }
+}
+
+/// What format level 8 stores in place of [`FormerName`]: all topics of one name, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerTopics(pub Vec<(TopicId, TimestampMs)>);
 
@@ -206,11 +222,15 @@ impl MetadataImage {
         !self.protections_of(&deletion.name).is_empty()
     }
 
-    /// The topics that were deleted under `name` and still exist; see [`FormerTopics`].
+    /// The topics that were deleted under `name` and still exist, oldest first; see [`FormerName`].
     pub fn former_topics(&self, name: &str) -> Vec<(TopicId, TimestampMs)> {
-        let rows = self.rows::<FormerTopics>();
-        let row = (!rows.is_empty()).then(|| rows.get(&name.to_owned())).flatten();
-        let mut former = row.unwrap_or_default().0;
+        let (name, rows) = (name.to_owned(), self.rows::<FormerName>());
+        let mut newer =
+            Vec::from_iter(rows.starting_with(&name).into_iter().map(|((_, id), it)| (id, it.0)));
+        newer.sort_unstable_by_key(|(id, deleted_ms)| (*deleted_ms, *id));
+        let mut former = self.rows::<FormerTopics>().get(&name).unwrap_or_default().0;
+        former.retain(|(id, _)| rows.get(&(name.clone(), *id)).is_none());
+        former.append(&mut newer);
         former.retain(|(id, _)| self.topics.contains_key(id));
         former
     }

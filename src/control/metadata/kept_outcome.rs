@@ -3,7 +3,8 @@
 //! The coordinator stores the outcome here and lets its producer go on. The partition's leader writes the marker when
 //! it can, before or after an undelete, and then has the row removed.
 //!
-//! Invariant: while a partition has the row of a producer, it takes no batch and no other marker of that producer.
+//! Invariant: while a partition has the row of a producer, it takes no batch and no other marker of that producer. A leader
+//! that may lack the row asks the coordinator about each batch.
 
 use serde::{Deserialize, Serialize};
 

@@ -165,6 +165,14 @@ impl<K: Column, V: Column> Table<K, V> {
         Some(row.pair::<K, V>().1.clone())
     }
 
+    /// The rows whose key is a tuple or struct that begins with `first`.
+    pub fn starting_with(&self, first: &impl Column) -> Vec<(K, V)> {
+        let Some(rows) = &self.rows else { return Vec::new() };
+        let prefix: Arc<[u8]> = codec::encode(first).into();
+        let found = rows.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        found.map(|(_, row)| row.pair().clone()).collect()
+    }
+
     pub fn keys(&self) -> impl Iterator<Item = K> {
         self.rows.iter().flatten().map(|(_, row)| row.pair::<K, V>().0.clone())
     }

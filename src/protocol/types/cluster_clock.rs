@@ -17,6 +17,9 @@ use super::time::{steady_ms, wall_ms};
 
 /// Two wall clocks agree if they differ by no more than this.
 pub const SKEW_MAX_MS: u64 = 60_000;
+/// The longest validity of a permit (a lease to delete expired data). Even with a longer broker session, a permit must
+/// expire before a metadata change is acknowledged without this node having applied it, which takes 5 s.
+pub const PERMIT_MAX: Duration = Duration::from_secs(3);
 /// The smallest change of the agreed cluster time that counts as a clock jump, which invalidates scheduled expiries.
 const STEP_MIN_MS: u64 = 5_000;
 const NO_OFFSET: i64 = i64::MIN;

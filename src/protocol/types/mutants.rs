@@ -159,6 +159,8 @@ pub enum Regression {
     ObeyOwnRetention,
     /// A transaction waits until a deleted topic has its marker.
     AwaitDeletedTopics,
+    /// A leader without current metadata adds batches to an open transaction, which may have ended since.
+    TrustOpenTransactions,
 }
 
 impl Regression {
@@ -212,6 +214,7 @@ impl Regression {
             Self::EndWaitsAlone,
             Self::ObeyOwnRetention,
             Self::AwaitDeletedTopics,
+            Self::TrustOpenTransactions,
         ]
         .into_iter()
     }

@@ -12,13 +12,11 @@ use crate::Inner;
 use crate::controller::judge::{Permit, Stall, Standing, WorkReport};
 use crate::protocol::envelope::Sealed;
 use crate::raft::Member;
+use crate::types::cluster_clock::PERMIT_MAX;
 use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{MetadataIndex, RaftNodeId, TimestampMs, time};
 
 const STALLS_MAX: usize = 8;
-/// The longest validity of a permit (a lease to delete expired data). Even with a longer broker session, a permit must
-/// expire before a metadata change is acknowledged without this node having applied it, which takes 5 s.
-const PERMIT_MAX: Duration = Duration::from_secs(3);
 
 /// Sends periodic work reports until the node is dropped.
 pub(crate) async fn run(node: Weak<Inner>, session: Duration) {

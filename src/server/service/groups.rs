@@ -14,7 +14,7 @@ use crate::controller::envelope::Request;
 use crate::controller::former_offsets::NoteFormerOffsets;
 use crate::controller::{ControllerCall, Refusal};
 use crate::coordinator::Changes;
-use crate::coordinator::group::consumer::RegexScope;
+use crate::coordinator::group::consumer::{Matches, RegexScope};
 use crate::coordinator::group::{Caller, GroupShard, Late};
 use crate::metadata::former_offsets::FormerOffsets;
 use crate::protocol::ErrorCode;
@@ -139,16 +139,40 @@ impl BrokerService {
         }
         let (shards, member) = (&self.broker.coordinators().groups, member(context, version));
         let viewer = (!self.policy.allows_all()).then(|| (self.policy.clone(), context.clone()));
-        let answer = shards.run(&group, move |shard, turn| {
-            let Some((policy, context)) = viewer else {
-                return shard.consumer_heartbeat(&request, &member, RegexScope::All, turn);
+        let (mut beat, mut ready) = ((request, member, viewer), std::collections::BTreeMap::new());
+        let answer = loop {
+            let answer = shards.run(&group, move |shard, turn| {
+                let (request, member, viewer) = &beat;
+                let is_visible = |name: &str| {
+                    viewer.iter().all(|(policy, context)| {
+                        policy.allows(context, Describe, Resource::Topic(name))
+                    })
+                };
+                let is_visible = viewer.is_some().then_some(&is_visible as &dyn Fn(&str) -> bool);
+                let scope = RegexScope { is_visible, ready: Some(&ready) };
+                let unmatched = shard.unmatched_patterns(request, scope, turn);
+                if !unmatched.is_empty() {
+                    return (crate::coordinator::Changes::none(), Err((beat, ready, unmatched)));
+                }
+                let (changes, reply) = shard.consumer_heartbeat(request, member, scope, turn);
+                (changes, Ok(reply))
+            });
+            let unmatched;
+            (beat, ready, unmatched) = match answer.await.map_err(refusal)? {
+                Ok(reply) => break reply,
+                Err(again) => again,
             };
-            let is_visible = |name: &str| policy.allows(&context, Describe, Resource::Topic(name));
-            shard.consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
-        });
+            let names = self.broker.image().topic_ids.clone();
+            let matched = crate::types::tasks::spawn_blocking(move || {
+                Vec::from_iter(
+                    unmatched.into_iter().map(|it| (it.clone(), Matches::new(&it, &names))),
+                )
+            });
+            ready.extend(matched.await.map_err(|_| refusal(ErrorCode::CoordinatorNotAvailable))?);
+        };
         let note =
             |it: &Refusal| self.policy.note_failed_join(&group, "group.consumer.max.size", it.code);
-        let response = answer.await.map_err(refusal)?.inspect_err(note)?;
+        let response = answer.inspect_err(note)?;
         // Members with the same regular expression share its topics, even if their principals differ. A filtered
         // assignment would never be completed; after an error, clients ask for all of it again.
         if let Some(assignment) = &response.assignment.0 {

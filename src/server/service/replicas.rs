@@ -91,8 +91,11 @@ impl BrokerService {
                 .inspect_err(|it| trail.finish(Some(it.code)))
                 .map_err(|it| PartitionError::new(it.code, it.message))?;
         }
-        let timeout = Duration::from_millis(timeout_ms.into());
+        let (timeout, size) = (Duration::from_millis(timeout_ms.into()), batches.len() as u64);
         let imported = self.broker.import(partition, batches, expected_end, timeout).await;
+        if let Some(client) = context.client().filter(|_| imported.is_ok()) {
+            client.writes().add(partition.topic_id, size);
+        }
         trail.finish(imported.as_ref().err().map(|error| error.code));
         imported
     }

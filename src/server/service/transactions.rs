@@ -194,7 +194,7 @@ impl BrokerService {
     pub async fn list_transactions(
         &self,
         context: &RequestContext,
-        filter: impl Fn(&str, &Transaction) -> bool + Clone + Send + 'static,
+        filter: impl Fn(&Transaction) -> bool + Clone + Send + 'static,
     ) -> Result<Vec<ListedTransaction>, ErrorCode> {
         let look = move |all: &Transactions| -> Vec<_> {
             let row = |(id, transaction): (&Arc<str>, &Transaction)| ListedTransaction {
@@ -202,7 +202,7 @@ impl BrokerService {
                 producer_id: transaction.producer.id,
                 transaction_state: transaction.state.name().into(),
             };
-            all.iter().filter(|(id, transaction)| filter(id, transaction)).map(row).collect()
+            all.iter().filter(|(_, transaction)| filter(transaction)).map(row).collect()
         };
         let mut listed = self.broker.look_at_all(look).await?.concat();
         listed.retain(|it| {

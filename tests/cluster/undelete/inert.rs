@@ -1,11 +1,16 @@
 //! Tests that a deleted topic holds nothing up: no transaction, no quota and no move.
 
 use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
+    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    NamedPartitions, ProducePartition, ProduceRequest, ProduceTopic, Records,
+};
 use kontiki_protocol::record::{BatchBuilder, Compression};
 use kontiki_protocol::types::NodeId;
 use kontiki_protocol::types::time::wall_ms;
 
 use crate::harness::Cluster;
+use crate::harness::kafka::call;
 use crate::link::site::{Broker, Server, becomes};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,6 +56,79 @@ async fn a_transaction_ends_in_a_topic_that_has_had_many_successors() {
     producer.commit().await.unwrap();
     server.ok(&format!("topic undelete --id {id} --as first"));
     becomes("the committed records", "0:a", async || server.read("first").await.records).await;
+    server.finish();
+}
+
+/// A producer of the older protocol adds a name only once.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_follows_its_name_to_a_successor_and_spares_other_namesakes() {
+    let mut server = Server::start().await;
+    let create =
+        |server: &Server| server.ok("topic create t")["topic_id"].as_str().unwrap().to_owned();
+    let earlier = create(&server);
+    server.ok("topic delete --yes t");
+    let first = create(&server);
+    let find = FindCoordinatorRequest { key: "p".into(), key_type: 1, ..Default::default() };
+    becomes("the coordinator", 0, async || call(&server.address, 2, &find).error_code).await;
+    let init = InitProducerIdRequest {
+        transactional_id: Some("p".into()),
+        transaction_timeout_ms: 600_000,
+        ..Default::default()
+    };
+    becomes("a producer id", 0, async || call(&server.address, 1, &init).error_code).await;
+    let given = call(&server.address, 1, &init);
+    let (producer_id, producer_epoch) = (given.producer_id, given.producer_epoch);
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: "p".into(),
+        v3_and_below_producer_id: producer_id,
+        v3_and_below_producer_epoch: producer_epoch,
+        v3_and_below_topics: vec![NamedPartitions { name: "t".into(), partitions: vec![0] }],
+        ..Default::default()
+    };
+    call(&server.address, 3, &add);
+    let write = async |value: &str| {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.set_producer(producer_id, producer_epoch, 0);
+        batch.set_transactional(false);
+        batch.push(wall_ms(), None, Some(value.as_bytes()), &[]);
+        let partition_data = vec![ProducePartition {
+            index: 0,
+            records: Records::Bytes(batch.build().as_slice().into()),
+        }];
+        let topic_data =
+            vec![ProduceTopic { name: "t".into(), partition_data, ..Default::default() }];
+        let request = ProduceRequest {
+            transactional_id: Some("p".into()),
+            acks: -1,
+            timeout_ms: 60_000,
+            topic_data,
+        };
+        let code = async || {
+            call(&server.address, 9, &request).responses[0].partition_responses[0].error_code
+        };
+        becomes("the write", 0, code).await;
+    };
+    write("a").await;
+    server.ok("topic delete --yes t");
+    create(&server);
+    write("b").await;
+    server.crash().await;
+    let end = EndTxnRequest {
+        transactional_id: "p".into(),
+        producer_id,
+        producer_epoch,
+        committed: true,
+    };
+    becomes("the commit", 0, async || call(&server.address, 3, &end).error_code).await;
+    becomes("the successor's records", "0:b", async || server.read("t").await.records).await;
+    server.ok(&format!("topic undelete --id {first} --as first"));
+    becomes("the first topic's records", "0:a", async || server.read("first").await.records).await;
+    server.ok(&format!("topic undelete --id {earlier} --as earlier"));
+    let end_offset = async || {
+        let answer = server.fetch("earlier", Default::default());
+        (answer.error_code, answer.high_watermark)
+    };
+    becomes("the end of a topic without a marker", (0, 0), end_offset).await;
     server.finish();
 }
 

@@ -71,6 +71,23 @@ async fn new_partitions_take_the_room_of_empty_topics_and_of_their_own_prefix_fi
     server.finish();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn new_partitions_do_not_take_an_imported_topic_for_an_empty_one() {
+    use kontiki_protocol::record::{BatchBuilder, Compression};
+    let mut server = Server::prepare(&[("max.partitions", "2")]);
+    server.launch().await;
+    server.ok("topic create imported");
+    let mut batch = BatchBuilder::new(Compression::None);
+    batch.push(kontiki_protocol::types::time::wall_ms(), None, Some(b"a"), &[]);
+    server.client().await.admin().import("imported", 0, batch.build().into(), 0).await.unwrap();
+    server.ok("topic delete --yes imported");
+    server.ok("topic create empty");
+    server.ok("topic delete --yes empty");
+    server.ok("topic create new");
+    assert_eq!(deleted_names(&server), ["imported"]);
+    server.finish();
+}
+
 #[test]
 fn one_wrong_clock_does_not_stop_a_purge() {
     crate::applications::scenario(

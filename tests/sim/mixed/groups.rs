@@ -115,7 +115,7 @@ impl Cluster {
             let caller = Caller { version: 1, client_id: "sim".into(), client_host: "/sim".into() };
             let (shards, group) = (&broker.coordinators().groups, sent.group_id.clone());
             let answer = shards.run(&group, move |shard, turn| {
-                shard.consumer_heartbeat(&sent, &caller, RegexScope::All, turn)
+                shard.consumer_heartbeat(&sent, &caller, RegexScope::default(), turn)
             });
             answer.await?.map_err(|refusal| refusal.code)
         };

@@ -93,7 +93,8 @@ fn shortcut(regression: Regression) -> (Option<Part>, &'static str) {
         Regression::IgnoreFailingWrites => (Some(Part::Partial), ""),
         Regression::EndWaitsAlone
         | Regression::ObeyOwnRetention
-        | Regression::AwaitDeletedTopics => (Some(Part::Slips), ""),
+        | Regression::AwaitDeletedTopics
+        | Regression::TrustOpenTransactions => (Some(Part::Slips), ""),
         Regression::CountReplacedVoter => (Some(Part::Stops), ""),
         _ => (None, ""),
     }

@@ -166,7 +166,7 @@ async fn what_no_segment_can_hold_is_refused_alone() {
     };
     let groups = &broker.coordinators().groups;
     let joined = groups.run(GROUP, move |shard, context| {
-        shard.consumer_heartbeat(&greedy, &Caller { version: 1, ..Caller::default() }, RegexScope::All, context)
+        shard.consumer_heartbeat(&greedy, &Caller { version: 1, ..Caller::default() }, RegexScope::default(), context)
     });
     let request = commit(2);
     let beside =

@@ -140,8 +140,6 @@ struct Surroundings {
 pub(super) struct DueEffect<E> {
     pub partition: i32,
     pub leader_epoch: LeaderEpoch,
-    /// See [`StateMachine::began_ms`].
-    pub began_ms: crate::types::TimestampMs,
     pub what: E,
 }
 

@@ -353,10 +353,8 @@ impl<'a, M: StateMachine> Serving<'a, M> {
 
     fn on_time(&mut self) -> Result<(), PartitionError> {
         let expiry_ms = self.shard.partition.log().with_clock(|it| it.expiry_ms());
-        self.machine.suspend_expiry(expiry_ms.is_none());
-        self.decide(|machine, context| {
-            machine.on_time(&Context { wall_ms: expiry_ms.unwrap_or(context.wall_ms), ..*context })
-        })
+        self.machine.set_expiry_limit(expiry_ms);
+        self.decide(|machine, context| machine.on_time(context))
     }
 
     /// Runs an operation on the published image, after the machine has followed the topic names in it.
@@ -523,10 +521,9 @@ impl<'a, M: StateMachine> Serving<'a, M> {
     fn effect(&self, what: M::Effect) -> Answer {
         let (on_effect, leader_epoch) = (self.shard.on_effect.clone(), self.shard.epoch());
         let partition = self.shard.partition.id().partition;
-        let began_ms = self.machine.began_ms(&what);
         Box::new(move |committed| {
             if committed.is_ok() {
-                on_effect(DueEffect { partition, leader_epoch, began_ms, what });
+                on_effect(DueEffect { partition, leader_epoch, what });
             }
         })
     }

@@ -13,7 +13,7 @@ use crate::broker::link::sync::{AwaitSync, CopyOffsets, EditOffsets, ListOffsets
 use crate::broker::metrics::traffic::ReadTraffic;
 use crate::broker::schemas::freshness::ConfirmSchemasLeader;
 use crate::broker::schemas::peer_calls::{AwaitSchemas, FindSchemasEnd, ReadSchemas, WriteSchemas};
-use crate::broker::transactions::FindOwners;
+use crate::broker::transactions::{Enlist, FindOwners};
 use crate::broker::usage::backlog::MeasureBacklogs;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -33,6 +33,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<AtLevel8<AwaitSync>>(),
     call::<AwaitSync>(),
     call::<FindOwners>(),
+    call::<Enlist>(),
     call::<FindSchemasEnd>(),
     call::<ReadSchemas>(),
     call::<WriteSchemas>(),

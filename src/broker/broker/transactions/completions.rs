@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::broker::coordinator::{Pending, Shards};
-use crate::coordinator::transaction::TransactionShard;
+use crate::coordinator::transaction::{TopicIds, TransactionShard};
 use crate::coordinator::{Producer, partition_of};
 use crate::protocol::ErrorCode;
 use crate::types::tasks::timeout_at;
@@ -31,6 +31,7 @@ pub(super) struct Addition {
     pub(super) id: Arc<str>,
     pub(super) producer: Producer,
     pub(super) partitions: Vec<TopicPartition>,
+    pub(super) topic_ids: TopicIds,
     pub(super) version: i16,
 }
 
@@ -83,9 +84,9 @@ impl Completions {
     ) -> Pending<Attempt> {
         let (completions, key) = (self.clone(), addition.id.clone());
         shards.run(&key, move |shard, context| {
-            let Addition { id, producer, partitions, version } = &addition;
+            let Addition { id, producer, partitions, topic_ids, version } = &addition;
             let (changes, result) =
-                shard.add_partitions(id, *producer, partitions, *version, context);
+                shard.add_partitions(id, *producer, partitions, topic_ids, *version, context);
             match result {
                 Err(ErrorCode::ConcurrentTransactions) => (changes, completions.park(addition)),
                 _ => (changes, Attempt::Decided(result)),

@@ -25,13 +25,19 @@ async fn additions_that_still_wait_share_one_append_with_the_completion() {
     let ended = shards.run("id", move |shard, context| {
         let (mut changes, next) = shard.end("id", last, true, version, &|| None, context);
         let (what, leader_epoch) = (changes.effects.remove(0), context.leader_epoch);
-        (changes, (next.unwrap(), DueEffect { partition, leader_epoch, began_ms: 0, what }))
+        (changes, (next.unwrap(), DueEffect { partition, leader_epoch, what }))
     });
     let (producer, due) = ended.await.unwrap();
     let only = |partition| vec![TopicPartition { topic: "t".into(), partition }];
     let mut parked = Vec::new();
     for number in 0..2 {
-        let addition = Addition { id: "id".into(), producer, partitions: only(number), version };
+        let addition = Addition {
+            id: "id".into(),
+            producer,
+            partitions: only(number),
+            topic_ids: [("t".into(), topic_id)].into(),
+            version,
+        };
         let attempt = broker.completions.attempt(shards, addition).await;
         let Ok(Attempt::Parked(resumed)) = attempt else { panic!("not parked") };
         parked.push(resumed);

@@ -11,13 +11,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
 
 use super::super::{Broker, disk_watch};
-use crate::coordinator::transaction::EPOCH_BUMP_FROM;
+use super::Addition;
+use crate::broker::envelope::calls::PeerCall;
+use crate::controller::Refusal;
+use crate::coordinator::transaction::{EPOCH_BUMP_FROM, TopicIds};
 use crate::coordinator::{InternalTopic, Producer, partition_of};
 use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Form, Message, Schema};
 use crate::protocol::native::{EnlistReply, EnlistRequest, Kind, PartitionError};
 use crate::record::BatchHeader;
 use crate::storage::VerificationGuard;
@@ -42,6 +47,25 @@ pub enum TransactionProtocol {
 
 /// For each batch: the guard to append it with, or why it must not be appended.
 pub type Enlisting = Vec<Result<Option<VerificationGuard>, PartitionError>>;
+
+/// A leader's question to the coordinator, with the topics that it means by the names.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::broker) struct Enlist {
+    pub(super) request: EnlistRequest,
+    pub(super) topic_ids: TopicIds,
+}
+
+impl Message for Enlist {
+    const SCHEMA: Schema = Schema { name: "Enlist", number: 239, version: 1, level: 9 };
+}
+
+impl PeerCall for Enlist {
+    type Reply = EnlistReply;
+
+    async fn serve(self, broker: &Broker) -> Result<EnlistReply, Refusal> {
+        Ok(EnlistReply { codes: broker.enlist_here(self).await })
+    }
+}
 
 /// A batch that waits for the word of the coordinator.
 struct Unverified {
@@ -72,7 +96,7 @@ impl Broker {
             let sequence = header.base_sequence;
             let begun = self.find_partition(*at).and_then(|replica| {
                 // After the look-up: the image that brings a replica back from a deletion has all its outcomes.
-                if self.publication.with_image(|it| it.kept_outcome(&(*at, producer.id))).is_some() {
+                if self.has_kept_outcome(*at, producer.id) {
                     let message = "the producer's last transaction has not ended in this partition yet".to_owned();
                     return Err(PartitionError::new(ErrorCode::NotEnoughReplicas, message));
                 }
@@ -81,9 +105,13 @@ impl Broker {
             });
             // The refusal stands. If this broker leads by the time of the append, an unverified batch would fail there
             // with INVALID_TXN_STATE, which is fatal to the producer.
-            let guard = begun.map_err(|error| refused.push((index, error))).ok()??;
+            let guard = begun.map_err(|error| refused.push((index, error))).ok()?;
+            // The topic may be deleted and the open transaction over, and only a new epoch would tell the next one from it.
+            let may_have_ended = protocol != TransactionProtocol::Implicit && !self.clock().has_current_metadata();
+            if guard.is_none() && (!may_have_ended || crate::types::probes::regressed!(TrustOpenTransactions)) {
+                return None;
+            }
             let partition = TopicPartition { topic, partition: at.partition };
-            let guard = Some(guard);
             Some(Unverified { index, producer, sequence, at: *at, partition, guard })
         });
         let unverified: Vec<_> = unverified.collect();
@@ -182,17 +210,19 @@ impl Broker {
             partitions: asked.iter().map(|it| it.partition.clone()).collect(),
             verify_only: protocol != TransactionProtocol::Implicit,
         };
+        let topic_ids = asked.iter().map(|it| (it.partition.topic.clone(), it.at.topic_id)).collect();
+        let call = Enlist { request, topic_ids };
         // A verification writes nothing, so a deposed coordinator would confirm a transaction that its successor has ended.
-        let verified = asked.iter().filter(|_| request.verify_only);
+        let verified = asked.iter().filter(|_| call.request.verify_only);
         let epoch_min = verified
             .filter_map(|it| self.partition(it.at))
             .map(|it| disk_watch::on_log(it.log(), || it.log().coordinator_epoch(producer.id)))
             .fold(-1, i32::max);
         loop {
-            let codes = self.ask_coordinator_once(&id, &request, epoch_min).await?;
+            let codes = self.ask_coordinator_once(&id, &call, epoch_min).await?;
             let asks_again = match codes {
                 // A batch that was asked about in a way that names no epoch could be one of a transaction that has ended.
-                _ if request.verify_only => false,
+                _ if call.request.verify_only => false,
                 Ok(_) => self.renew_guards(asked, protocol)?,
                 Err(_) => false,
             };
@@ -224,7 +254,7 @@ impl Broker {
     async fn ask_coordinator_once(
         &self,
         id: &str,
-        request: &EnlistRequest,
+        call: &Enlist,
         epoch_min: i32,
     ) -> Result<Result<Vec<ErrorCode>, ErrorCode>, ErrorCode> {
         // The newest, as `while_led` looks at that.
@@ -235,13 +265,19 @@ impl Broker {
             Some((shard, state.leader.known()?))
         });
         let (shard, leader) = found.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let is_level_8 = image.form() == Form::Level8;
         let answer = async {
             if leader == self.node_id() {
                 // Its shard never answers if an append of it hangs.
-                return Ok(self.enlist_here(request.clone()).await);
+                let topic_ids = if is_level_8 { TopicIds::new() } else { call.topic_ids.clone() };
+                return Ok(self.enlist_here(Enlist { request: call.request.clone(), topic_ids }).await);
             }
-            let answer = self.call_peer(leader, Kind::Enlist, request, CALL_TIMEOUT).await;
-            answer.map(|(EnlistReply { codes }, _)| codes)
+            if is_level_8 {
+                let answer = self.call_peer(leader, Kind::Enlist, &call.request, CALL_TIMEOUT).await;
+                return answer.map(|(EnlistReply { codes }, _)| codes);
+            }
+            let answer = self.ask_peer(leader, call, CALL_TIMEOUT).await?;
+            Ok(answer.map_or(Err(ErrorCode::CoordinatorNotAvailable), |it| it.codes))
         };
         match self.while_led(leader, &[shard], answer).await {
             Some(Ok(codes)) => Ok(codes),
@@ -253,28 +289,29 @@ impl Broker {
     }
 
     /// The coordinator's side of it.
-    pub(super) async fn enlist_here(
-        &self,
-        request: EnlistRequest,
-    ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-        let (id, count) = (Arc::from(request.transactional_id), request.partitions.len());
-        if request.verify_only {
-            return self.verify_transaction(id, producer, request.partitions).await;
-        }
-        // The leader's metadata may be ahead. What is not known here when the markers are written counts as deleted, and
-        // would never hear how the transaction ended.
-        let is_known = self.publication.with_image(|image| {
-            request.partitions.iter().all(|it| {
-                image.topic(&it.topic).is_some_and(|topic| topic.partition(it.partition).is_some())
+    pub(super) async fn enlist_here(&self, Enlist { request, topic_ids }: Enlist) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let EnlistRequest { transactional_id, producer_id, producer_epoch, partitions, verify_only } = request;
+        let (id, producer) = (Arc::from(transactional_id), Producer { id: producer_id, epoch: producer_epoch });
+        // The leader's metadata may be ahead. What is not known here when the markers are written counts as purged, and
+        // would never hear how the transaction ended. It may also be behind, and lack a deletion and a kept outcome.
+        let image = self.control.images().borrow().clone();
+        let is_open = |it: &TopicPartition| {
+            let topic = topic_ids.get(&it.topic).map_or_else(|| image.topic(&it.topic), |id| image.live_topic(*id));
+            topic.is_some_and(|topic| {
+                let at = TopicIdPartition { topic_id: topic.topic_id, partition: it.partition };
+                topic.partition(it.partition).is_some() && image.kept_outcome(&(at, producer_id)).is_none()
             })
-        });
-        if !is_known {
+        };
+        if !partitions.iter().all(is_open) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
-        let added =
-            self.add_to_transaction(id, producer, request.partitions, EPOCH_BUMP_FROM).await;
-        added.map(|()| vec![ErrorCode::None; count])
+        drop(image);
+        if verify_only {
+            return self.verify_in(id, producer, partitions, topic_ids).await;
+        }
+        let codes = vec![ErrorCode::None; partitions.len()];
+        let addition = Addition { id, producer, partitions, topic_ids, version: EPOCH_BUMP_FROM };
+        self.completions.add_after_last(&self.coordinators.transactions, addition).await.map(|()| codes)
     }
 
     /// What a call of `leader` comes to; `None` once it does not lead all of the partitions: a broker that is frozen never

@@ -150,7 +150,7 @@ impl Broker {
         let owners = self.find_owners(producers, false).await;
         let hanging = open.iter().filter_map(|(partition, entry)| {
             let disowned = owners.disowned(partition.name(), entry)?;
-            (!self.has_kept_outcome(partition, entry)
+            (!self.has_kept_outcome(partition.id(), entry.producer_id)
                 && partition.local_transactions().contains(entry))
             .then_some(disowned)
         });
@@ -184,7 +184,7 @@ impl Broker {
         }
         // The coordinator may have left the outcome in the metadata, if the topic was deleted meanwhile.
         if !self.catch_up_with_controller(CONFIRM_TIMEOUT).await
-            || self.has_kept_outcome(&partition, &entry)
+            || self.has_kept_outcome(partition.id(), entry.producer_id)
         {
             let why = "the active controller does not confirm that it hangs";
             return Err(refusal(ErrorCode::InvalidTxnState, why));
@@ -201,12 +201,6 @@ impl Broker {
             ErrorCode::None => Ok(()),
             code => Err(refusal(code, code.name())),
         }
-    }
-
-    fn has_kept_outcome(&self, partition: &Partition, open: &ProducerEntry) -> bool {
-        self.publication
-            .with_image(|it| it.kept_outcome(&(partition.id(), open.producer_id)))
-            .is_some()
     }
 
     async fn find_owners(&self, producers: BTreeSet<ProducerId>, is_confirmed: bool) -> Owners {

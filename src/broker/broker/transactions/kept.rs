@@ -15,13 +15,34 @@ use crate::protocol::native::Marker;
 use crate::types::log::debug;
 use crate::types::probes::mark;
 use crate::types::tasks::{sleep, timeout};
+use crate::types::{ProducerId, TopicIdPartition};
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The most markers that a leader writes in one round.
 const MARKERS_MAX: usize = 2000;
 
+pub(super) fn marker_of((partition, producer_id): OutcomeKey, outcome: &KeptOutcome) -> Marker {
+    let KeptOutcome { producer_epoch, commit, coordinator_epoch, is_epoch_bumped, .. } = *outcome;
+    Marker {
+        partition,
+        producer_id,
+        producer_epoch,
+        commit,
+        coordinator_epoch: coordinator_epoch.0,
+        is_epoch_bumped,
+    }
+}
+
 impl Broker {
+    pub(super) fn has_kept_outcome(
+        &self,
+        partition: TopicIdPartition,
+        producer_id: ProducerId,
+    ) -> bool {
+        self.publication.with_image(|it| it.kept_outcome(&(partition, producer_id))).is_some()
+    }
+
     /// Has the controller store outcomes. Returns for each whether the coordinator is rid of it. This node then knows
     /// the rows, and so sends no later marker past them.
     pub(super) async fn keep_outcomes(&self, request: KeepOutcomes) -> Vec<bool> {
@@ -37,17 +58,9 @@ impl Broker {
 
     /// Writes the marker of a stored outcome. Returns true once the transaction has ended in the partition.
     async fn write_outcome(&self, key: OutcomeKey, outcome: KeptOutcome) -> bool {
-        let marker = Marker {
-            partition: key.0,
-            producer_id: key.1,
-            producer_epoch: outcome.producer_epoch,
-            commit: outcome.commit,
-            coordinator_epoch: outcome.coordinator_epoch.0,
-            is_epoch_bumped: outcome.is_epoch_bumped,
-        };
         let demand = Demand::while_kept(self.publication.clone(), key, outcome);
         matches!(
-            self.write_demanded(vec![marker], &demand).await[0],
+            self.write_demanded(vec![marker_of(key, &outcome)], &demand).await[0],
             ErrorCode::None
                 | ErrorCode::InvalidProducerEpoch
                 | ErrorCode::TransactionCoordinatorFenced

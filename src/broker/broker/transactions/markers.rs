@@ -8,7 +8,7 @@
 //! shard finds the transaction in its log and begins anew. A deleted topic that does not take its marker at once gets it
 //! later, from the metadata (`kept`).
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,23 +18,26 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::super::Broker;
+use super::bridge_8;
+use super::kept::marker_of;
 use crate::broker::coordinator::DueEffect;
 use crate::controller::deleted::KeepOutcomes;
 use crate::coordinator::transaction::{EPOCH_BUMP_FROM, Ending};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::metadata::MetadataImage;
-use crate::metadata::deleted::{SoftDeletion, hidden_name};
+use crate::metadata::deleted::SoftDeletion;
 use crate::metadata::kept_outcome::KeptOutcome;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Form;
 use crate::protocol::native::{Kind, Marker, WriteMarkersReply, WriteMarkersRequest};
+use crate::types::cluster_clock::PERMIT_MAX;
 use crate::types::log::{debug, info};
 use crate::types::probes::regressed;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
-use crate::types::{LeaderEpoch, NodeId, TimestampMs, TopicIdPartition, TopicPartition};
+use crate::types::{LeaderEpoch, NodeId, TimestampMs, TopicIdPartition};
 
 /// Markers in one request.
 const MARKERS_MAX: usize = 2000;
@@ -45,9 +48,6 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same for deleted topics, which must not hold a producer up.
 const DELETED_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_millis(50);
-/// A topic that was deleted up to this long before a transaction began may still have records of it, because clocks
-/// differ and metadata arrives late.
-const SKEW_MAX_MS: TimestampMs = 60_000;
 
 /// What shards hand over to the task.
 #[derive(Debug, Default)]
@@ -83,29 +83,6 @@ struct Job {
     shard: i32,
     coordinator_epoch: LeaderEpoch,
     left: usize,
-    began_ms: TimestampMs,
-    /// The partitions that had one of the transaction's names, and have an item of their own.
-    former: BTreeSet<TopicIdPartition>,
-}
-
-impl Job {
-    /// A transaction knows its partitions by name, and a deleted topic has given up its name. Returns an item for each
-    /// such topic that the transaction may have written to, and that has none yet.
-    fn add_former(&mut self, image: &MetadataImage, item: &Item) -> Vec<Item> {
-        let TopicPartition { topic: name, partition } = &item.partition;
-        let mut items = Vec::new();
-        for (topic_id, deleted_ms) in image.former_topics(name) {
-            if deleted_ms.saturating_add(SKEW_MAX_MS) >= self.began_ms
-                && image.topic_ids.get(name) != Some(&topic_id)
-                && self.former.insert(TopicIdPartition { topic_id, partition: *partition })
-            {
-                let partition = TopicPartition { topic: hidden_name(topic_id), partition: *partition };
-                items.push(Item { partition, is_awaited: deleted_ms >= self.began_ms, ..item.clone() });
-            }
-        }
-        self.left += items.len();
-        items
-    }
 }
 
 type JobId = (Arc<str>, Producer);
@@ -114,9 +91,11 @@ type JobId = (Arc<str>, Producer);
 struct Item {
     job: JobId,
     coordinator_epoch: LeaderEpoch,
-    partition: TopicPartition,
-    /// False for a topic that was probably deleted before the transaction began. It is skipped while it takes no writes.
+    partition: TopicIdPartition,
+    /// If false, it is skipped while it takes no writes; see [`bridge_8::partitions`].
     is_awaited: bool,
+    /// When its topic was first found deleted, and the time of that deletion.
+    deleted_since: Option<(Instant, TimestampMs)>,
     /// Whether its leader was asked last, in vain.
     has_failed: bool,
 }
@@ -176,7 +155,7 @@ impl Sender {
     }
 
     fn begin(&mut self, due: DueEffect<Ending>, broker: &Arc<Broker>) {
-        let DueEffect { partition: shard, leader_epoch: coordinator_epoch, began_ms, what: ending } = due;
+        let DueEffect { partition: shard, leader_epoch: coordinator_epoch, what: ending } = due;
         let id = (ending.id.clone(), ending.producer);
         match self.jobs.get_mut(&id) {
             Some(job) if job.coordinator_epoch > coordinator_epoch => return,
@@ -187,11 +166,13 @@ impl Sender {
             }
             _ => {}
         }
-        let partitions = ending.partitions.iter().cloned();
-        let item = |partition| Item { job: id.clone(), coordinator_epoch, partition, is_awaited: true, has_failed: false };
-        self.ready.extend(partitions.map(item));
-        let left = ending.partitions.len();
-        let job = Job { ending, shard, coordinator_epoch, left, began_ms, former: BTreeSet::new() };
+        let mut partitions = bridge_8::partitions(&ending, &broker.control.images().borrow());
+        partitions.extend(ending.partitions.iter().map(|it| (*it, true)));
+        let left = partitions.len();
+        self.ready.extend(partitions.into_iter().map(|(partition, is_awaited)| {
+            Item { job: id.clone(), coordinator_epoch, partition, is_awaited, deleted_since: None, has_failed: false }
+        }));
+        let job = Job { ending, shard, coordinator_epoch, left };
         if left == 0 {
             complete(job, broker);
         } else {
@@ -210,17 +191,15 @@ impl Sender {
         for (item, code) in items.into_iter().zip(codes) {
             match code {
                 ErrorCode::None => self.on_written(&item, &broker),
-                // It was probably deleted before the transaction began, so the controller is not waited for either.
-                _ if route.is_none() && !item.is_awaited => self.on_written(&item, &broker),
                 // Somebody newer has ended this transaction, or will.
                 ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
-                    info!(id = %item.job.0, partition = %item.partition, ?code, "transaction marker fenced by a newer epoch");
+                    info!(id = %item.job.0, partition = ?item.partition, ?code, "transaction marker fenced by a newer epoch");
                     if self.current(&item).is_some() {
                         self.jobs.remove(&item.job);
                     }
                 }
                 _ => {
-                    debug!(id = %item.job.0, partition = %item.partition, ?code, "transaction marker not written; retrying");
+                    debug!(id = %item.job.0, partition = ?item.partition, ?code, "transaction marker not written; retrying");
                     self.later.push(Item { has_failed: route.is_some(), ..item });
                 }
             }
@@ -246,17 +225,16 @@ impl Sender {
         let published = broker.image();
         // The one that `while_led` goes by: it gives up a request at once if one of its partitions has moved.
         let image = broker.control.images().borrow().clone();
-        let mut ready = VecDeque::from(std::mem::take(&mut self.ready));
         let (mut kept, mut outcomes) = (Vec::new(), Vec::new());
         let given_up = (broker.node_id(), broker.identity.incarnation, self.given_up);
-        while let Some(item) = ready.pop_front() {
+        for mut item in std::mem::take(&mut self.ready) {
             let Some(job) = self.current(&item) else { continue };
             if !is_led(&published, job, broker.node_id()) {
                 self.jobs.remove(&item.job);
                 continue;
             }
-            ready.extend(job.add_former(&image, &item));
-            let Some((id, leader)) = find(&image, &item.partition) else {
+            let id = item.partition;
+            let Some(state) = image.partition(id) else {
                 self.on_written(&item, broker);
                 continue;
             };
@@ -264,23 +242,27 @@ impl Sender {
             let (producer_epoch, commit, is_epoch_bumped) = (producer.epoch, *commit, *version >= EPOCH_BUMP_FROM);
             let key = (id, producer.id);
             // The outcome of an earlier transaction comes first.
-            let leader = leader.filter(|_| image.kept_outcome(&key).is_none());
+            let leader = state.leader.known().filter(|_| image.kept_outcome(&key).is_none());
             let is_open = || leader.is_some() && takes_writes(&image, id);
             let can_keep = image.form() == Form::Current && !regressed!(AwaitDeletedTopics);
             let deletion = image.rows::<SoftDeletion>().get(&id.topic_id).filter(|_| can_keep);
-            match (deletion, leader) {
-                (Some(SoftDeletion { deleted_ms, .. }), _) if item.has_failed || !is_open() => {
-                    let outcome = KeptOutcome { producer_epoch, commit, coordinator_epoch, is_epoch_bumped, deleted_ms, given_up };
+            let (is_deleted, deleted_ms) = (deletion.is_some(), deletion.map_or(0, |it| it.deleted_ms));
+            let known = item.deleted_since.filter(|(_, of)| *of == deleted_ms);
+            item.deleted_since = is_deleted.then(|| known.unwrap_or((Instant::now(), deleted_ms)));
+            // Until its permit ends, a leader that has missed the deletion takes the next transaction of this epoch for
+            // more of this one.
+            let may_keep = item.deleted_since.is_some_and(|(since, _)| is_epoch_bumped || since.elapsed() > PERMIT_MAX);
+            let outcome = KeptOutcome { producer_epoch, commit, coordinator_epoch, is_epoch_bumped, deleted_ms, given_up };
+            match leader {
+                _ if may_keep && (item.has_failed || !is_open()) => {
                     outcomes.push((job.shard, key, outcome));
                     kept.push(item);
                 }
                 _ if !item.is_awaited && !is_open() => self.on_written(&item, broker),
-                (_, None) => self.later.push(item),
-                (deletion, Some(leader)) => {
-                    let (producer_id, coordinator_epoch) = (key.1, coordinator_epoch.0);
-                    let marker = Marker { partition: id, producer_id, producer_epoch, commit, coordinator_epoch, is_epoch_bumped };
-                    let route = Route { leader, is_deleted: deletion.is_some() };
-                    self.by_leader.entry(route).or_default().waiting.push_back((item, marker));
+                None => self.later.push(item),
+                Some(leader) => {
+                    let queue = self.by_leader.entry(Route { leader, is_deleted }).or_default();
+                    queue.waiting.push_back((item, marker_of(key, &outcome)));
                 }
             }
         }
@@ -321,16 +303,6 @@ fn is_led(image: &MetadataImage, job: &Job, me: NodeId) -> bool {
         let shard = image.partition(TopicIdPartition { topic_id, partition: job.shard });
         shard.is_some_and(|it| it.leader == me && it.leader_epoch == job.coordinator_epoch)
     })
-}
-
-/// The partition, if it exists, and its leader.
-fn find(
-    image: &MetadataImage,
-    partition: &TopicPartition,
-) -> Option<(TopicIdPartition, Option<NodeId>)> {
-    let topic_id = image.any_topic(&partition.topic)?.topic_id;
-    let id = TopicIdPartition { topic_id, partition: partition.partition };
-    Some((id, image.partition(id)?.leader.known()))
 }
 
 pub(super) fn takes_writes(image: &MetadataImage, id: TopicIdPartition) -> bool {
@@ -415,8 +387,8 @@ mod tests {
 
     fn item() -> Item {
         let job = ("id".into(), Producer { id: 1, epoch: 0 });
-        let partition = TopicPartition { topic: "t".into(), partition: 0 };
-        Item { job, coordinator_epoch: LeaderEpoch(1), partition, is_awaited: true, has_failed: false }
+        let partition = TopicIdPartition { topic_id: TopicId::ZERO, partition: 0 };
+        Item { job, coordinator_epoch: LeaderEpoch(1), partition, is_awaited: true, deleted_since: None, has_failed: false }
     }
 
     /// A marker that waits for its turn at a leader.

@@ -7,6 +7,7 @@
 //! shard's effect --> `markers` -- WriteMarkers ---------> leader of each partition; when all have one: complete
 //! ```
 
+mod bridge_8;
 mod completions;
 #[cfg(test)]
 mod completions_test;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use completions::Addition;
 pub(super) use completions::Completions;
 pub(super) use demand::{Demand, Demands};
+pub(super) use enlist::Enlist;
 pub use enlist::{Enlisting, TransactionProtocol};
 pub(super) use hanging::FindOwners;
 pub use hanging::{HangingSearch, HangingTransaction};
@@ -39,10 +41,11 @@ use super::partition::ProduceOutcome;
 use super::purgatory::ProduceResult;
 use super::serving::unresponsive;
 use super::conditions::outcomes::Access;
-use crate::coordinator::transaction::{TransactionShard, Transactions};
+use crate::coordinator::transaction::{TopicIds, TransactionShard, Transactions};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Form;
 use crate::protocol::native::{
     EnlistReply, EnlistRequest, Frame, Kind, Marker, PartitionError, WireError, WriteMarkersReply,
     WriteMarkersRequest,
@@ -86,7 +89,7 @@ impl Broker {
         partitions: Vec<TopicPartition>,
         version: i16,
     ) -> Result<(), ErrorCode> {
-        let addition = Addition { id, producer, partitions, version };
+        let addition = Addition { id, producer, topic_ids: self.topic_ids(&partitions), partitions, version };
         self.completions.add_after_last(&self.coordinators.transactions, addition).await
     }
 
@@ -97,18 +100,41 @@ impl Broker {
         producer: Producer,
         partitions: Vec<TopicPartition>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        let topic_ids = self.topic_ids(&partitions);
+        self.verify_in(id, producer, partitions, topic_ids).await
+    }
+
+    async fn verify_in(
+        &self,
+        id: Arc<str>,
+        producer: Producer,
+        partitions: Vec<TopicPartition>,
+        topic_ids: TopicIds,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let verify = move |transactions: &Transactions, id: &str| {
-            transactions.verify_partitions(id, producer, &partitions)
+            let codes = transactions.verify_partitions(id, producer, &partitions);
+            let is_settled = match codes {
+                Ok(_) => transactions.find(id).is_some_and(|it| it.covers(&partitions, &topic_ids)),
+                Err(code) => !TransactionShard::is_final_refusal(code),
+            };
+            if is_settled { Ok(codes) } else { Err((partitions, topic_ids)) }
         };
-        let verified = self.look(id.clone(), verify.clone()).await?;
-        let codes = verified.as_deref().unwrap_or_else(std::slice::from_ref);
-        if !codes.iter().copied().any(TransactionShard::is_final_refusal) {
-            return verified;
-        }
-        let confirmed = self.coordinators.transactions.run(&id.clone(), move |shard, _| {
-            (TransactionShard::barrier(), verify(shard.transactions(), &id))
+        let (partitions, topic_ids) = match self.look(id.clone(), verify).await? {
+            Ok(codes) => return codes,
+            Err(asked) => asked,
+        };
+        let confirmed = self.coordinators.transactions.run(&id.clone(), move |shard, context| {
+            shard.confirm_partitions(&id, producer, &partitions, &topic_ids, context)
         });
         confirmed.await?
+    }
+
+    /// The topics that have the names of `partitions` here. At format level 8 no leader tells which topic it means.
+    fn topic_ids(&self, partitions: &[TopicPartition]) -> TopicIds {
+        self.publication.with_image(|image| {
+            let named = partitions.iter().filter(|_| image.form() == Form::Current);
+            named.filter_map(|it| Some((it.topic.clone(), *image.topic_ids.get(&it.topic)?))).collect()
+        })
     }
 
     /// Ends a transaction; answers with the producer of the next one. See `Transactions::end`.
@@ -256,7 +282,7 @@ impl Broker {
         match frame.kind {
             Kind::Enlist => {
                 let request: EnlistRequest = frame.body().map_err(malformed)?;
-                Ok(Reply::new(&EnlistReply { codes: self.enlist_here(request).await }))
+                Ok(Reply::new(&EnlistReply { codes: self.enlist_here(Enlist { request, topic_ids: TopicIds::new() }).await }))
             }
             Kind::WriteMarkers => {
                 let request: WriteMarkersRequest = frame.body().map_err(malformed)?;

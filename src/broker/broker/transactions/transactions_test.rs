@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use tokio::time::{Instant, sleep};
 
 use super::completions::CONCURRENT_WAIT_MAX;
-use super::{EnlistRequest, Marker, TransactionProtocol, WriteMarkersRequest};
+use super::{Enlist, EnlistRequest, Marker, TransactionProtocol, WriteMarkersRequest};
 use crate::broker::testing::{Nodes, until};
 use crate::broker::{Broker, Enlisting, ProduceQuery};
 use crate::coordinator::transaction::{EPOCH_BUMP_FROM, State};
@@ -453,20 +453,47 @@ async fn a_partition_that_its_coordinator_has_not_heard_of_is_not_enlisted_yet()
     let (nodes, topic_id) = cluster().await;
     let client = Client::begin(&nodes, topic_id, "early", EPOCH_BUMP_FROM).await;
     let broker = nodes.broker(coordinator(&nodes, "early").await.expect("it has answered"));
-    let enlist = |topic: &str, partition| {
-        broker.enlist_here(EnlistRequest {
+    let enlist = |topic: &str, topic_id: Option<_>, partition| {
+        let request = EnlistRequest {
             transactional_id: "early".to_owned(),
             producer_id: client.producer.id,
             producer_epoch: client.producer.epoch,
             partitions: vec![TopicPartition { topic: topic.into(), partition }],
             verify_only: false,
-        })
+        };
+        broker.enlist_here(Enlist { request, topic_ids: topic_id.map(|id| (topic.into(), id)).into_iter().collect() })
     };
-    for (topic, partition) in [("unborn", 0), ("t", PARTITIONS)] {
-        let refused = enlist(topic, partition).await;
+    let successor = Some(crate::types::Uuid([9; 16]));
+    for (topic, id, partition) in [("unborn", None, 0), ("t", None, PARTITIONS), ("t", successor, 0)] {
+        let refused = enlist(topic, id, partition).await;
         assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable), "{topic}-{partition}");
     }
-    assert_eq!(enlist("t", 0).await, Ok(vec![ErrorCode::None]));
+    assert_eq!(enlist("t", Some(topic_id), 0).await, Ok(vec![ErrorCode::None]));
+}
+
+#[test]
+fn the_leaders_call_matches_its_golden_bytes() {
+    crate::codec::testing::Golden::new("enlist").with::<Enlist>("Enlist").check();
+}
+
+/// The time by which data may expire is then that of the wall clock, before the start of the transaction.
+#[tokio::test]
+async fn a_wall_clock_that_steps_back_aborts_no_transaction() {
+    let (nodes, topic_id) = cluster().await;
+    let mut open = Client::begin(&nodes, topic_id, "open", EPOCH_BUMP_FROM).await;
+    let broker = nodes.broker(coordinator(&nodes, "open").await.expect("it has answered"));
+    let shards = &broker.coordinators.transactions;
+    let partition = shards.partition_of("open").expect("it exists");
+    let (states, _) = InternalTopic::TransactionState.find(&broker.image()).expect("it exists");
+    let shard = broker.partition(TopicIdPartition { topic_id: states, partition }).expect("led");
+    shard.log().with_clock(|it| it.set_agreed_time(crate::types::time::wall_ms() + 7_200_000, false));
+    open.write(&nodes, "kept").await.expect("written");
+    let mut ids = (0..).map(|it| format!("left-{it}"));
+    let id = ids.find(|it| shards.partition_of(it) == Some(partition)).expect("one is");
+    let mut left = Client::with_timeout(&nodes, topic_id, &id, EPOCH_BUMP_FROM, 1).await;
+    left.write(&nodes, "nothing").await.expect("written");
+    left.completes(&nodes).await;
+    assert_eq!(open.state(&nodes).await, State::Ongoing);
 }
 
 /// G18, G20: time aborts a transaction; so does an operator, by a marker.

@@ -153,7 +153,7 @@ fn a_broker_purges_only_what_is_due_by_the_controllers_clock_or_takes_its_space(
     world.call(purge(PurgeCause::Deadline)).unwrap();
     assert_eq!(deleted_ids(&world), [uuid(1)]);
     world.call(purge(PurgeCause::Space(NodeId(2)))).unwrap();
-    assert!(world.image.topics.is_empty() && world.image.rows::<FormerTopics>().is_empty());
+    assert!(world.image.topics.is_empty() && world.image.rows::<FormerName>().is_empty());
     assert!(world.image.rows::<SoftDeletion>().is_empty());
     assert!(!world.image.configs.contains_key(&ConfigResource::Topic(hidden_name(uuid(1)))));
     let noted = world.image.rows::<EarlyPurges>().get(&()).unwrap();
@@ -245,6 +245,7 @@ fn the_rows_and_requests_match_their_golden_bytes() {
         .with::<KeptOutcome>("KeptOutcome")
         .with::<KeepOutcomes>("KeepOutcomes")
         .with::<ForgetOutcomes>("ForgetOutcomes")
+        .with::<FormerName>("FormerName")
         .with::<crate::metadata::former_order::FormerOrder>("FormerOrder")
         .check();
 }

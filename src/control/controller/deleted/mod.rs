@@ -13,7 +13,7 @@ pub use undelete::UndeleteTopic;
 
 use super::Refusal;
 use crate::metadata::config::schemas::SCHEMAS_TOPIC;
-use crate::metadata::deleted::{FormerTopics, SoftDeletion, UndeletedAfter};
+use crate::metadata::deleted::{FormerName, FormerTopics, SoftDeletion, UndeletedAfter};
 use crate::metadata::kept_outcome::KeptOutcome;
 use crate::metadata::link::{Intent, MirrorTopic};
 use crate::metadata::retention_wait::RetentionWaits;
@@ -22,6 +22,7 @@ use crate::metadata::topic_use::TopicUse;
 use crate::metadata::wanted_factor::WantedFactor;
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Form;
 use crate::types::{TimestampMs, TopicId};
 
 /// Whether the cluster itself reads and writes the topic of this name. Such a topic cannot be renamed.
@@ -52,11 +53,14 @@ pub(super) fn deletion(
         return Ok(removal(image, topic));
     }
     let (id, name) = (topic.topic_id, topic.name.to_string());
-    let mut former = image.former_topics(&name);
-    former.retain(|(known, _)| *known != id);
-    former.push((id, now_ms));
     let mut records = super::reassignment::cancel_all(image, topic);
-    records.push(MetadataRecord::put_row(&name, &FormerTopics(former)));
+    records.push(match image.form() {
+        Form::Current => MetadataRecord::put_row(&(name.clone(), id), &FormerName(now_ms)),
+        Form::Level8 => {
+            let others = image.former_topics(&name).into_iter().filter(|(known, _)| *known != id);
+            MetadataRecord::put_row(&name, &FormerTopics(others.chain([(id, now_ms)]).collect()))
+        }
+    });
     if let Some(row) = image.rows::<MirrorTopic>().get(&id) {
         // A mirror is cut over, so that it returns as an ordinary topic without open transactions of its source.
         let detached = MirrorTopic { link: None, intent: Intent::Stop, ..row };
@@ -86,9 +90,8 @@ pub(super) fn removal_with(
     records.extend(image.row_removal::<UndeletedAfter>(id));
     records.extend(image.row_removal::<TopicUse>(id));
     records.extend(image.row_removal::<RetentionWaits>(id));
-    let outcomes = image.rows::<KeptOutcome>();
-    let outcomes = outcomes.keys().filter(|(partition, _)| partition.topic_id == *id);
-    records.extend(outcomes.map(|key| MetadataRecord::remove_row::<KeptOutcome>(&key)));
+    let outcomes = image.rows::<KeptOutcome>().starting_with(id);
+    records.extend(outcomes.iter().map(|(key, _)| MetadataRecord::remove_row::<KeptOutcome>(key)));
     records.extend(SyncQuorum::removal(image, topic));
     records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
     records

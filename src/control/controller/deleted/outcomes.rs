@@ -53,7 +53,7 @@ impl Request for KeepOutcomes {
             let deletion = image.rows::<SoftDeletion>().get(&key.0.topic_id);
             let is_current = deletion.is_some_and(|it| it.deleted_ms == outcome.deleted_ms)
                 && epoch_of(*shard) == Some(outcome.coordinator_epoch);
-            // Only the first transaction that ends after the deletion can have records in the topic.
+            // No later transaction has records in the partition: it takes none while it has the row.
             if is_current && image.kept_outcome(key).is_none() && stored.insert(key) {
                 records.push(MetadataRecord::put_row(key, outcome));
             }

@@ -1,6 +1,6 @@
 //! Removes deleted topics for good: by command, at their deadline, or early to make room.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{find, removal};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::{DecisionContext, Refusal, protection};
-use crate::metadata::deleted::{EarlyPurges, FormerTopics, SoftDeletion, schema};
+use crate::metadata::deleted::{EarlyPurges, FormerName, FormerTopics, SoftDeletion, schema};
 use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Message, Schema};
@@ -33,8 +33,8 @@ impl Purges {
         early_cause: Option<&str>,
     ) -> Vec<MetadataRecord> {
         let rows = image.rows::<SoftDeletion>();
-        let (mut records, mut names) = (Vec::new(), BTreeMap::new());
-        let (mut purged, mut count, mut until_ms) = (BTreeSet::new(), 0, 0);
+        let (mut records, mut names) = (Vec::new(), BTreeSet::new());
+        let (mut purged, mut until_ms) = (BTreeSet::new(), 0);
         for id in &self.0 {
             let Some((topic, row)) = image.topic_by_id(*id).zip(rows.get(id)) else { continue };
             if image.is_protected(&row) {
@@ -43,17 +43,23 @@ impl Purges {
             purged.insert(*id);
             records.push(MetadataRecord::remove_row::<SoftDeletion>(id));
             records.extend(removal(image, topic));
-            (count, until_ms) = (count + 1, row.purge_ms.max(until_ms));
-            names.entry(row.name).or_insert_with_key(|name| image.former_topics(name));
+            until_ms = row.purge_ms.max(until_ms);
+            names.insert(row.name);
         }
-        for (name, mut former) in names {
-            former.retain(|(id, _)| !purged.contains(id));
-            records.push(if former.is_empty() {
-                MetadataRecord::remove_row::<FormerTopics>(&name)
-            } else {
-                MetadataRecord::put_row(&name, &FormerTopics(former))
-            });
+        let is_gone = |id: &TopicId| purged.contains(id) || image.topic_by_id(*id).is_none();
+        for name in names {
+            let former = image.rows::<FormerName>().starting_with(&name);
+            let gone = former.iter().filter(|((_, id), _)| is_gone(id));
+            records.extend(gone.map(|(key, _)| MetadataRecord::remove_row::<FormerName>(key)));
+            if let Some(FormerTopics(mut former)) = image.rows().get(&name) {
+                former.retain(|(id, _)| !is_gone(id));
+                records.push(match former.is_empty() {
+                    true => MetadataRecord::remove_row::<FormerTopics>(&name),
+                    false => MetadataRecord::put_row(&name, &FormerTopics(former)),
+                });
+            }
         }
+        let mut count = purged.len() as u64;
         if let Some(cause) = early_cause.filter(|_| count > 0) {
             if let Some(earlier) = image.rows::<EarlyPurges>().get(&()) {
                 (count, until_ms) = (count + earlier.count, until_ms.max(earlier.until_ms));

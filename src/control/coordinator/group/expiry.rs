@@ -19,10 +19,11 @@ const NEXT_LOOK_MS: i64 = 100;
 impl GroupShard {
     /// Forgets what is older than its retention, and the groups that have nothing left.
     pub(super) fn expire(&mut self, context: &Context<'_>) -> Changes<Self> {
-        if self.is_expiry_suspended {
+        let Some(limit_ms) = self.expiry_limit_ms else {
             self.expiry_due_ms = Some(context.now_ms.saturating_add(EXPIRY_RETRY_MS));
             return Changes::none();
-        }
+        };
+        let context = &Context { wall_ms: context.wall_ms.min(limit_ms), ..*context };
         self.offsets.forget_unused_topics();
         let mut records = Vec::new();
         for id in self.ids() {

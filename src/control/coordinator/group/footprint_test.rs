@@ -43,7 +43,7 @@ fn heartbeat(
     };
     let caller = Caller { version: 1, ..Caller::default() };
     let (changes, reply) = bench.run(|shard, context| {
-        shard.consumer_heartbeat(&request, &caller, RegexScope::All, context)
+        shard.consumer_heartbeat(&request, &caller, RegexScope::default(), context)
     });
     bench.take(changes);
     reply

@@ -72,7 +72,8 @@ pub struct GroupShard {
     wakes: Agenda<Arc<str>, TimestampMs>,
     /// When offsets are to be looked at; `None` before the shard is loaded.
     expiry_due_ms: Option<TimestampMs>,
-    is_expiry_suspended: bool,
+    /// See [`StateMachine::set_expiry_limit`].
+    expiry_limit_ms: Option<TimestampMs>,
     usage: Option<usage::Usage>,
     observer: Option<Arc<dyn RebalanceObserver>>,
 }
@@ -102,7 +103,7 @@ impl GroupShard {
             streams: StreamsGroups::default(),
             wakes: Agenda::default(),
             expiry_due_ms: None,
-            is_expiry_suspended: false,
+            expiry_limit_ms: Some(TimestampMs::MAX),
             usage: None,
             observer: None,
         }
@@ -375,8 +376,8 @@ impl StateMachine for GroupShard {
         deadlines.into_iter().chain(typed).flatten().min()
     }
 
-    fn suspend_expiry(&mut self, is_suspended: bool) {
-        self.is_expiry_suspended = is_suspended;
+    fn set_expiry_limit(&mut self, limit_ms: Option<TimestampMs>) {
+        self.expiry_limit_ms = limit_ms;
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {

@@ -4,6 +4,7 @@
 //! A group is of one kind at a time: with an entry among the consumer groups, or among the classic ones. Offsets belong to
 //! its name, whatever it is.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::GroupShard;
@@ -41,6 +42,25 @@ impl GroupShard {
         (turn.changes, reply)
     }
 
+    /// The regular expressions that the heartbeat may need, and that `scope` does not have ready.
+    pub fn unmatched_patterns(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+        scope: RegexScope<'_>,
+        context: &Context<'_>,
+    ) -> BTreeSet<Arc<str>> {
+        let (name, member) = (&*request.group_id, &*request.member_id);
+        let is_steady = request.member_epoch > 0
+            && request.subscribed_topic_names.is_none()
+            && [&request.subscribed_topic_regex, &request.rack_id, &request.server_assignor].iter().all(|it| it.is_none())
+            && self.consumer.has_seen(name, context)
+            && self.consumer.has_resolved(name, member, context);
+        let group = self.consumer.find(name).filter(|_| !is_steady && request.member_epoch >= 0);
+        let own = request.subscribed_topic_regex.as_deref().filter(|it| !it.is_empty());
+        let all = group.into_iter().flat_map(|it| it.patterns(member, scope)).chain(own.map(Arc::from));
+        all.filter(|it| !scope.is_ready(it)).collect()
+    }
+
     fn try_consumer_heartbeat(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -50,7 +70,7 @@ impl GroupShard {
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let context = turn.context;
         let settings = turn.config.consumer_settings(&self.settings, &request.group_id, context.image);
-        check_heartbeat(request, caller.version, &settings)?;
+        check_heartbeat(request, caller.version, &settings, scope)?;
         let name = self.consumer.name(&request.group_id);
         let joins = request.member_epoch == 0;
         if joins {

@@ -44,7 +44,7 @@ impl Bench {
     ) -> Result<ConsumerGroupHeartbeatResponse, ErrorCode> {
         let caller = Caller { version: 1, client_id: "c".into(), client_host: "/host".into() };
         let (changes, reply) =
-            self.run(|shard, context| shard.consumer_heartbeat(request, &caller, RegexScope::All, context));
+            self.run(|shard, context| shard.consumer_heartbeat(request, &caller, RegexScope::default(), context));
         self.take(changes);
         reply.map_err(|refusal| refusal.code)
     }

@@ -172,7 +172,7 @@ mod tests {
             };
             let caller = Caller { version: 1, ..Default::default() };
             let (changes, reply) = bench.run(|shard, context| {
-                shard.consumer_heartbeat(&request, &caller, RegexScope::All, context)
+                shard.consumer_heartbeat(&request, &caller, RegexScope::default(), context)
             });
             bench.take(changes);
             reply.unwrap().member_epoch

@@ -74,6 +74,7 @@ impl Transaction {
             timeout_ms,
             state: State::Empty,
             partitions: BTreeSet::new(),
+            topic_ids: BTreeSet::new(),
             started_ms: -1,
             updated_ms: given.now_ms,
             client_version: 0,
@@ -95,6 +96,7 @@ impl Transaction {
         let mut next = Self {
             timeout_ms,
             partitions: BTreeSet::new(),
+            topic_ids: BTreeSet::new(),
             started_ms: -1,
             ..self.to(State::Empty, given.now_ms)
         };

@@ -23,6 +23,7 @@ mod record;
 mod shard;
 mod state;
 mod timers;
+mod topics;
 
 #[cfg(test)]
 mod property_test;
@@ -34,10 +35,11 @@ use std::sync::Arc;
 
 pub use shard::{TransactionConfig, TransactionShard};
 pub use state::{State, Transaction};
+pub use topics::TopicIds;
 
 use super::Producer;
 use crate::protocol::ErrorCode;
-use crate::types::{ProducerId, TimestampMs, TopicPartition};
+use crate::types::{ProducerId, TimestampMs, TopicIdPartition, TopicPartition};
 
 /// From here on, every end of a transaction takes the next epoch, and writes add their partition themselves.
 pub const EPOCH_BUMP_FROM: i16 = 2;
@@ -83,7 +85,10 @@ pub struct Ending {
     pub commit: bool,
     /// 2 where the epoch of the markers is greater than any that the producer wrote with.
     pub version: i16,
-    pub partitions: Vec<TopicPartition>,
+    pub partitions: BTreeSet<TopicIdPartition>,
+    /// The partitions whose topics the transaction knows only by name.
+    pub named: Vec<TopicPartition>,
+    pub started_ms: TimestampMs,
     /// Which loading of the shard wants them. The next one wants them anew.
     pub loading: u64,
 }

@@ -1,6 +1,6 @@
 //! What belongs to a transaction: AddPartitionsToTxn and AddOffsetsToTxn, from clients and from leaders.
 
-use super::{Decision, Producer, State, Transaction, Transactions, settle};
+use super::{Decision, Producer, State, TopicIds, Transaction, Transactions, settle};
 use crate::protocol::ErrorCode;
 use crate::types::{TimestampMs, TopicPartition};
 
@@ -11,20 +11,21 @@ impl Transactions {
         id: &str,
         producer: Producer,
         partitions: &[TopicPartition],
+        topic_ids: &TopicIds,
         version: i16,
         now_ms: TimestampMs,
     ) -> Decision<()> {
         let decide = || {
             let current = self.required(id)?;
             current.check_writer(producer)?;
-            if current.state == State::Ongoing && current.has_all(partitions) {
+            if current.state == State::Ongoing && current.covers(partitions, topic_ids) {
                 return Ok(Decision::reply(()));
             }
             let mut next = current.to(State::Ongoing, now_ms);
             if current.state != State::Ongoing {
                 next.started_ms = now_ms;
             }
-            next.partitions.extend(partitions.iter().cloned());
+            next.add(partitions, topic_ids);
             next.client_version = version;
             Ok(Decision::write(next, Ok(())))
         };
@@ -61,9 +62,5 @@ impl Transaction {
             return Err(ErrorCode::ProducerFenced);
         }
         if self.state.is_ending() { Err(ErrorCode::ConcurrentTransactions) } else { Ok(()) }
-    }
-
-    fn has_all(&self, partitions: &[TopicPartition]) -> bool {
-        partitions.iter().all(|partition| self.partitions.contains(partition))
     }
 }

@@ -116,7 +116,7 @@ impl World {
                 let Some(me) = me else { return };
                 let partitions = [partition];
                 let decision =
-                    self.shard.add_partitions("t", me, &partitions, self.version, now_ms);
+                    self.shard.add_partitions("t", me, &partitions, &TopicIds::new(), self.version, now_ms);
                 self.write(decision.record);
                 if decision.reply.is_ok() {
                     let now = self.shard.find("t").expect("written");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Producer, State, Transaction};
 use crate::coordinator::by_topic;
 use crate::protocol::kafka::{
-    Error, TopicPartitions, TransactionLogKey, TransactionLogValue, decode_stored, encode_stored,
+    Error, TopicPartitions, TransactionLogKey, TransactionLogValue, TransactionTopicId, decode_stored, encode_stored,
 };
 use crate::types::TopicPartition;
 
@@ -35,6 +35,7 @@ impl Transaction {
 }
 
 pub(super) fn encode_value(transaction: &Transaction) -> Vec<u8> {
+    let ids = transaction.topic_ids.iter();
     let value = TransactionLogValue {
         producer_id: transaction.producer.id,
         previous_producer_id: transaction.previous_producer_id,
@@ -47,6 +48,7 @@ pub(super) fn encode_value(transaction: &Transaction) -> Vec<u8> {
         transaction_start_timestamp_ms: transaction.started_ms,
         client_transaction_version: transaction.client_version,
         last_producer_epoch: transaction.last_epoch,
+        topic_ids: ids.map(|(name, id)| TransactionTopicId { topic: name.clone().into(), topic_id: *id }).collect(),
     };
     encode_stored(VALUE_VERSION, true, &value).expect("names of topics fit a record")
 }
@@ -72,6 +74,7 @@ pub(super) fn decode_value(bytes: &[u8]) -> Result<Transaction, Error> {
         timeout_ms: value.transaction_timeout_ms,
         state: State::from_number(status).ok_or(Error::Value(status.into()))?,
         partitions: partitions.collect(),
+        topic_ids: value.topic_ids.iter().map(|it| (it.topic.as_str().into(), it.topic_id)).collect(),
         started_ms: value.transaction_start_timestamp_ms,
         updated_ms: value.transaction_last_update_timestamp_ms,
         client_version: value.client_transaction_version,

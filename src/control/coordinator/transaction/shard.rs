@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::record::{decode_key, decode_value, encode_key, encode_value};
-use super::{Decision, Ending, Given, Producer, Transaction, Transactions};
+use super::{Decision, Ending, Given, Producer, TopicIds, Transaction, Transactions};
 use crate::coordinator::{
     Changes, Context, CoordinatorRecord, Malformed, RecordView, StateMachine,
 };
@@ -43,7 +43,8 @@ pub struct TransactionShard {
     loading: u64,
     timeouts_due_ms: TimestampMs,
     expiration_due_ms: TimestampMs,
-    is_expiry_suspended: bool,
+    /// See [`StateMachine::set_expiry_limit`].
+    expiry_limit_ms: Option<TimestampMs>,
     /// Its part of the broker's quota of transactional ids.
     ids: Option<Claim>,
     /// Likewise of the partitions in open transactions.
@@ -59,7 +60,7 @@ impl TransactionShard {
             loading: 0,
             timeouts_due_ms: 0,
             expiration_due_ms: 0,
-            is_expiry_suspended: false,
+            expiry_limit_ms: Some(TimestampMs::MAX),
             ids: None,
             partitions: None,
         }
@@ -104,11 +105,12 @@ impl TransactionShard {
         id: &str,
         producer: Producer,
         partitions: &[TopicPartition],
+        topic_ids: &TopicIds,
         version: i16,
         context: &Context<'_>,
     ) -> (Changes<Self>, Result<(), ErrorCode>) {
         let now_ms = context.wall_ms;
-        let decision = self.transactions.add_partitions(id, producer, partitions, version, now_ms);
+        let decision = self.transactions.add_partitions(id, producer, partitions, topic_ids, version, now_ms);
         if let (Some(claim), Some(next)) = (&self.partitions, &decision.record) {
             let before = partition_count(self.transactions.find(id));
             let asker = if before == 0 { Asker::Newcomer } else { Asker::Admitted };
@@ -123,6 +125,25 @@ impl TransactionShard {
             // As Kafka says it.
             false => (Changes::none(), Err(ErrorCode::UnknownServerError)),
         }
+    }
+
+    /// See [`Transactions::verify_partitions`]. The answer holds once its changes are committed. A producer does not add a
+    /// name again that has passed to another topic, so that topic is added here.
+    pub fn confirm_partitions(
+        &self,
+        id: &str,
+        producer: Producer,
+        partitions: &[TopicPartition],
+        topic_ids: &TopicIds,
+        context: &Context<'_>,
+    ) -> (Changes<Self>, Result<Vec<ErrorCode>, ErrorCode>) {
+        let codes = self.transactions.verify_partitions(id, producer, partitions);
+        let Some(current) = self.transactions.find(id).filter(|it| codes.is_ok() && it.state.is_open()) else {
+            return (Self::barrier(), codes);
+        };
+        let named = Vec::from_iter(partitions.iter().filter(|it| current.partitions.contains(it)).cloned());
+        let (changes, added) = self.add_partitions(id, producer, &named, topic_ids, current.client_version, context);
+        (changes, added.and(codes))
     }
 
     /// See [`Transactions::end`].
@@ -159,13 +180,12 @@ impl TransactionShard {
         if context.now_ms < self.expiration_due_ms {
             return Changes::none();
         }
-        if self.is_expiry_suspended {
+        let Some(limit_ms) = self.expiry_limit_ms else {
             self.expiration_due_ms = context.now_ms + crate::coordinator::EXPIRY_RETRY_MS;
             return Changes::none();
-        }
-        let expiration_ms = self.config.id_expiration_ms;
-        let expired: Vec<_> =
-            self.transactions.expired(context.wall_ms, expiration_ms).take(EXPIRED_MAX).collect();
+        };
+        let (now_ms, expiration_ms) = (context.wall_ms.min(limit_ms), self.config.id_expiration_ms);
+        let expired: Vec<_> = self.transactions.expired(now_ms, expiration_ms).take(EXPIRED_MAX).collect();
         let interval_ms = if expired.len() < EXPIRED_MAX { self.expiration_check_ms() } else { 0 };
         let tombstone = |id: &Arc<str>| CoordinatorRecord { key: encode_key(id), value: None };
         let changes = Changes::of(expired.into_iter().map(tombstone).collect());
@@ -258,10 +278,6 @@ impl StateMachine for TransactionShard {
         Changes::none()
     }
 
-    fn began_ms(&self, ending: &Ending) -> TimestampMs {
-        self.transactions.find(&ending.id).map_or(0, |it| it.started_ms)
-    }
-
     fn next_deadline_ms(&self) -> Option<TimestampMs> {
         let has_open = !self.transactions.open.is_empty();
         Some(if has_open {
@@ -271,8 +287,8 @@ impl StateMachine for TransactionShard {
         })
     }
 
-    fn suspend_expiry(&mut self, is_suspended: bool) {
-        self.is_expiry_suspended = is_suspended;
+    fn set_expiry_limit(&mut self, limit_ms: Option<TimestampMs>) {
+        self.expiry_limit_ms = limit_ms;
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {
@@ -329,11 +345,11 @@ mod tests {
         take(&mut shard, changes);
         let producer = given.expect("a new one");
         let partitions = [TopicPartition { topic: "t".into(), partition: 0 }];
-        let (changes, added) = shard.add_partitions("x", producer, &partitions, 0, &context(0));
+        let (changes, added) = shard.add_partitions("x", producer, &partitions, &TopicIds::new(), 0, &context(0));
         assert_eq!((take(&mut shard, changes), added), (vec![], Ok(())));
         let too_many = (0..3_000).map(|partition| TopicPartition { topic: "t".into(), partition });
         let too_many = Vec::from_iter(too_many);
-        let (changes, refused) = shard.add_partitions("x", producer, &too_many, 0, &context(0));
+        let (changes, refused) = shard.add_partitions("x", producer, &too_many, &TopicIds::new(), 0, &context(0));
         assert_eq!((changes.records, refused), (vec![], Err(ErrorCode::UnknownServerError)));
         let (changes, ended) = shard.end("x", producer, true, 0, &|| None, &context(0));
         let before = take(&mut shard, changes);

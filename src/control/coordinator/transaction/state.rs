@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{EPOCH_BUMP_FROM, Ending, Given, Producer};
 use crate::protocol::ErrorCode;
-use crate::types::{ProducerId, TimestampMs, TopicPartition};
+use crate::types::{ProducerId, TimestampMs, TopicId, TopicPartition};
 
 macro_rules! states {
     ($($number:literal $name:ident,)*) => {
@@ -76,6 +76,8 @@ pub struct Transaction {
     pub timeout_ms: i32,
     pub state: State,
     pub partitions: BTreeSet<TopicPartition>,
+    /// The topics that the names in `partitions` have stood for.
+    pub topic_ids: BTreeSet<(Arc<str>, TopicId)>,
     /// Of the first partition; -1 before.
     pub started_ms: TimestampMs,
     pub updated_ms: TimestampMs,
@@ -138,6 +140,7 @@ impl Transaction {
             producer: self.producer_when_complete(),
             next_producer_id: -1,
             partitions: BTreeSet::new(),
+            topic_ids: BTreeSet::new(),
             ..self.to(state, now_ms)
         }
     }
@@ -158,7 +161,9 @@ impl Transaction {
             producer: self.producer,
             commit: self.state == State::PrepareCommit,
             version: self.client_version,
-            partitions: self.partitions.iter().cloned().collect(),
+            partitions: self.partitions_by_id().collect(),
+            named: self.partitions_by_name().cloned().collect(),
+            started_ms: self.started_ms,
             loading: 0,
         })
     }

@@ -34,6 +34,7 @@ fn transaction(state: State, id: ProducerId, epoch: i16) -> Transaction {
             Ongoing | PrepareCommit | PrepareAbort => [partition("a", 0)].into(),
             Empty | CompleteCommit | CompleteAbort => Default::default(),
         },
+        topic_ids: Default::default(),
         started_ms: if state == Empty { -1 } else { NOW - 1000 },
         updated_ms: NOW - 500,
         client_version: 2,
@@ -144,7 +145,7 @@ fn the_last_epoch_is_for_markers_and_the_next_transaction_has_another_id() {
     assert_eq!(ending.producer, producer(7, i16::MAX));
 
     // The producer may be as quick as it likes.
-    let add = shard.add_partitions("t", producer(FRESH, 0), &[partition("a", 1)], 2, NOW);
+    let add = shard.add_partitions("t", producer(FRESH, 0), &[partition("a", 1)], &TopicIds::new(), 2, NOW);
     assert_eq!(add.reply, Err(ConcurrentTransactions));
     assert_eq!(shard.end("t", last, true, 2, &given).reply, Err(ConcurrentTransactions));
 
@@ -162,7 +163,7 @@ fn the_last_epoch_is_for_markers_and_the_next_transaction_has_another_id() {
     let again = shard.init_producer("t", 60_000, Some(last), &given);
     assert_eq!(again.reply, Ok(producer(FRESH, 0)));
     shard.replay(&"t".into(), again.record);
-    let add = shard.add_partitions("t", producer(FRESH, 0), &[partition("a", 1)], 2, NOW);
+    let add = shard.add_partitions("t", producer(FRESH, 0), &[partition("a", 1)], &TopicIds::new(), 2, NOW);
     assert_eq!(add.reply, Ok(()));
 }
 
@@ -229,7 +230,7 @@ fn partitions_of_a_transaction() {
     let both = [partition("a", 0), partition("b", 3)];
     for state in State::ALL {
         let shard = shard(transaction(*state, 7, 5));
-        let add = |by| summary(shard.add_partitions("t", by, &both, 2, NOW));
+        let add = |by| summary(shard.add_partitions("t", by, &both, &TopicIds::new(), 2, NOW));
         let verify = |by| shard.verify_partitions("t", by, &both);
         let expected = match state.is_ending() {
             true => (None, Err(ConcurrentTransactions)),
@@ -252,14 +253,14 @@ fn partitions_of_a_transaction() {
         assert_eq!(verify(producer(7, 5)), verified);
     }
     let mut shard = shard(transaction(Empty, 7, 5));
-    let first = shard.add_partitions("t", producer(7, 5), &both[..1], 0, NOW).record;
+    let first = shard.add_partitions("t", producer(7, 5), &both[..1], &TopicIds::new(), 0, NOW).record;
     assert_eq!(first.as_ref().map(|first| first.started_ms), Some(NOW));
     shard.replay(&"t".into(), first);
-    let again = shard.add_partitions("t", producer(7, 5), &both[..1], 2, NOW);
+    let again = shard.add_partitions("t", producer(7, 5), &both[..1], &TopicIds::new(), 2, NOW);
     assert_eq!(again, Decision::reply(()));
-    let more = shard.add_partitions("t", producer(7, 5), &both, 2, NOW).record;
+    let more = shard.add_partitions("t", producer(7, 5), &both, &TopicIds::new(), 2, NOW).record;
     assert_eq!(more.expect("one is new").partitions, both.iter().cloned().collect());
-    let unknown = Transactions::default().add_partitions("t", producer(7, 5), &both, 2, NOW);
+    let unknown = Transactions::default().add_partitions("t", producer(7, 5), &both, &TopicIds::new(), 2, NOW);
     assert_eq!(unknown.reply, Err(InvalidProducerIdMapping));
 }
 
@@ -332,4 +333,29 @@ fn records_have_kafkas_bytes() {
     assert_eq!(bad(16, 7), Err(Error::Value(7)));
     assert!(matches!(bad(1, 9), Err(Error::Version(_))));
     assert!(decode_value(&old[..30]).is_err());
+}
+
+#[test]
+fn markers_go_to_every_topic_that_a_name_has_stood_for() {
+    use crate::types::{TopicIdPartition, Uuid};
+    // Adds partition 0 of "a" once for each entry, and returns the first byte of each topic id, and the bare names.
+    let ending = |ids: &[Option<u8>]| {
+        let mut shard = shard(transaction(Empty, 7, 5));
+        for id in ids {
+            let ids = TopicIds::from_iter(id.map(|it| ("a".into(), Uuid([it; 16]))));
+            let added = shard.add_partitions("t", producer(7, 5), &[partition("a", 0)], &ids, 1, NOW);
+            if let Some(record) = added.record {
+                shard.replay(&"t".into(), Some(decode_value(&encode_value(&record)).expect("its own")));
+            }
+        }
+        let prepared = shard.end("t", producer(7, 5), true, 1, &given(&|| None)).record;
+        shard.replay(&"t".into(), prepared);
+        let ending = shard.endings().next().expect("one");
+        assert_eq!(shard.complete(&ending, NOW).expect("its own").topic_ids.len(), 0);
+        let first_byte = |it: &TopicIdPartition| it.topic_id.0[0];
+        (Vec::from_iter(ending.partitions.iter().map(first_byte)), ending.named.len())
+    };
+    assert_eq!(ending(&[Some(1), Some(2), Some(1)]), (vec![1, 2], 0));
+    assert_eq!(ending(&[None, Some(2)]), (vec![], 1), "the first topic is still unknown");
+    assert_eq!(ending(&[Some(1), None]), (vec![], 1));
 }

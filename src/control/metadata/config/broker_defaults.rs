@@ -9,7 +9,7 @@ use crate::types::probes::regressed;
 use crate::types::{ConfigResource, NodeId};
 
 /// The value of the retention default `name` that keeps whatever one of `values` keeps.
-fn keeping_most<'a>(name: &str, values: &[&'a str]) -> Option<&'a str> {
+pub(super) fn keeping_most<'a>(name: &str, values: &[&'a str]) -> Option<&'a str> {
     if name != CLEANUP_POLICY {
         return values.iter().copied().max_by_key(|it| safety(it));
     }

@@ -12,7 +12,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::change_notes::{OldValues, RetentionChanged};
-use super::deleted::{EarlyPurges, FormerTopics, SoftDeletion, UndeletedAfter, Undeletion};
+use super::deleted::{
+    EarlyPurges, FormerName, FormerTopics, SoftDeletion, UndeletedAfter, Undeletion,
+};
 use super::demotion::Demotion;
 use super::format::history::check_row_level;
 use super::incomplete::IncompleteReplicas;
@@ -43,6 +45,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<Undeletion>(),
     table::<UndeletedAfter>(),
     table::<FormerTopics>(),
+    table::<FormerName>(),
     table::<EarlyPurges>(),
     table::<Link>(),
     table::<MirrorTopic>(),

@@ -81,7 +81,8 @@ structs! {
     TransactionLogValue: producer_id previous_producer_id next_producer_id producer_epoch
         transaction_timeout_ms transaction_status(transaction_state) transaction_partitions
         transaction_last_update_timestamp_ms transaction_start_timestamp_ms
-        client_transaction_version last_producer_epoch;
+        client_transaction_version last_producer_epoch topic_ids;
+    TransactionTopicId: topic topic_id;
 }
 
 fn transaction_state(number: i8) -> Text {

@@ -39,6 +39,21 @@ pub(super) async fn persist<T, E: Debug>(
     }
 }
 
+/// An old record of the one key, so that any retention and any compaction would remove some.
+fn batch(sender: Option<(Producer, i32)>, is_transactional: bool) -> Vec<u8> {
+    let mut batch = BatchBuilder::new(Compression::None);
+    if let Some((producer, sequence)) = sender {
+        batch.set_producer(producer.id, producer.epoch, sequence);
+    }
+    if is_transactional {
+        batch.set_transactional(false);
+    }
+    // A producer's state expires by the timestamps of its batches.
+    let age_ms = if sender.is_some() { 0 } else { OLD_AGE_MS };
+    batch.push(time::wall_ms() - age_ms, Some(b"key"), Some(b"value"), &[]);
+    batch.build()
+}
+
 type Record = (TopicIdPartition, Offset);
 
 pub(super) struct Clients<'a> {
@@ -58,24 +73,13 @@ impl<'a> Clients<'a> {
         Self { cluster, within, session: None, open: Vec::new(), ended: BTreeMap::new() }
     }
 
-    /// Writes an old record of the one key, so that any retention and any compaction would remove some.
     async fn send(
         &self,
         id: TopicIdPartition,
         sender: Option<(Producer, i32)>,
         within: Option<Within>,
     ) -> Result<Record, String> {
-        let (cluster, mut batch) = (self.cluster, BatchBuilder::new(Compression::None));
-        if let Some((producer, sequence)) = sender {
-            batch.set_producer(producer.id, producer.epoch, sequence);
-        }
-        if within.is_some() {
-            batch.set_transactional(false);
-        }
-        // A producer's state expires by the timestamps of its batches.
-        let age_ms = if sender.is_some() { 0 } else { OLD_AGE_MS };
-        batch.push(time::wall_ms() - age_ms, Some(b"key"), Some(b"value"), &[]);
-        let batch = batch.build();
+        let (cluster, batch) = (self.cluster, batch(sender, within.is_some()));
         let attempt =
             async || cluster.produce(cluster.leader(id)?, id, &batch, within.clone()).await;
         Ok((id, persist("a write", attempt).await?))
@@ -109,6 +113,16 @@ impl<'a> Clients<'a> {
         topic: &str,
         id: TopicIdPartition,
     ) -> Result<(), String> {
+        self.transact_at(None, topic, id).await
+    }
+
+    /// As [`Self::transact`]. With a `leader`, the record is sent there once, and may be refused.
+    pub(super) async fn transact_at(
+        &mut self,
+        leader: Option<NodeId>,
+        topic: &str,
+        id: TopicIdPartition,
+    ) -> Result<(), String> {
         let (cluster, (name, protocol)) = (self.cluster, self.within.clone());
         let (producer, mut sequences) = match self.session.take() {
             Some(session) => session,
@@ -129,8 +143,17 @@ impl<'a> Clients<'a> {
             persist("AddPartitionsToTxn", attempt).await?;
         }
         let sequence = sequences.entry(id).or_default();
-        self.open.push(self.send(id, Some((producer, *sequence)), Some((name, protocol))).await?);
-        *sequence += 1;
+        let (sender, within) = (Some((producer, *sequence)), Some((name, protocol)));
+        let written = match leader {
+            Some(node) => cluster
+                .produce(node, id, &batch(sender, true), within)
+                .await
+                .ok()
+                .map(|it| (id, it)),
+            None => Some(self.send(id, sender, within).await?),
+        };
+        *sequence += i32::from(written.is_some());
+        self.open.extend(written);
         self.session = Some((producer, sequences));
         Ok(())
     }

@@ -1,17 +1,22 @@
 //! Draws an operator's slips and a test suite's churn around one topic that must keep all its records.
 //!
-//! No step allows a loss: a shorter retention is taken back within its wait, and a default is set for one broker only.
+//! No step allows a loss: a shorter retention is taken back within its wait, a default is set for one broker only, and
+//! only what is protected is trimmed or purged.
 //! No step allows a refusal either, because live topics stay within the quotas and have one fault at most.
 
 mod clients;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_control::controller::deleted::UndeleteTopic;
+use kontiki_broker::broker::Broker;
+use kontiki_control::controller::deleted::{PurgeTopic, UndeleteTopic};
 use kontiki_control::controller::envelope::Request;
+use kontiki_control::controller::protection::ChangeProtection;
 use kontiki_control::controller::{ControllerRequest, CreatableTopic, Reassignment, TopicSelector};
 use kontiki_control::metadata::deleted::UNDELETE_WINDOW;
+use kontiki_control::metadata::protection::Scope;
 use kontiki_protocol::types::tasks::sleep;
 use kontiki_protocol::types::{ConfigResource, NodeId, TopicIdPartition, random};
 use kontiki_verify::model::{Fault, FaultKind};
@@ -63,6 +68,9 @@ enum Step {
     Move,
     Delete,
     Undelete,
+    MissedDeletion,
+    ProtectAndTrim,
+    ProtectAndPurge,
     Break,
     Heal,
 }
@@ -77,6 +85,8 @@ struct Slips<'a> {
     crowded: Vec<TopicIdPartition>,
     /// The one broker that gets defaults of its own.
     odd_broker: NodeId,
+    /// Whether [`KEPT`] is protected, which is for good. `None` in a run that leaves it without protection.
+    is_protected: Option<bool>,
     fault: Option<Fault>,
 }
 
@@ -92,6 +102,7 @@ impl Cluster {
             deleted: Vec::new(),
             crowded: Vec::new(),
             odd_broker: pick(&brokers),
+            is_protected: pick(&[None, None, Some(false)]),
             fault: None,
         };
         for _ in 0..STEPS {
@@ -132,12 +143,15 @@ impl Slips<'_> {
     fn draw(&self) -> Step {
         use Step::*;
         let of_scratch: &[Step] = match self.scratch {
-            Some(_) => &[Transact, Transact, Crowd, Move, Delete, Delete, Delete],
-            None => &[Transact, Transact, Crowd, Undelete],
+            Some(_) => &[Transact, Transact, Crowd, Move, Delete, Delete, Delete, MissedDeletion],
+            None => &[Transact, Transact, Crowd, Undelete, ProtectAndPurge],
         };
         let of_retention =
             [Write, Write, Mistake, DefaultForOneBroker, ShortDisk, NextLeader, Pause];
         match self.fault {
+            _ if self.is_protected.is_some() && pick(&[true, false, false, false, false]) => {
+                ProtectAndTrim
+            }
             Some(_) => pick(&[Write, EndTransaction, EndTransaction, Heal]),
             None => {
                 pick(&[&of_retention[..], of_scratch, &[EndTransaction, Break, Break]].concat())
@@ -156,7 +170,10 @@ impl Slips<'_> {
                     false => (ConfigResource::Cluster, default),
                 };
                 let set = alter_configs(resource.clone(), [(key, Some(value.to_owned()))]);
-                cluster.order(set).await?;
+                cluster
+                    .order(set)
+                    .await
+                    .or_else(|it| if self.is_protected == Some(true) { Ok(()) } else { Err(it) })?;
                 sleep(WAIT / pick(&[3, 20])).await;
                 cluster.order(alter_configs(resource, [(key, None)])).await?;
             }
@@ -223,6 +240,35 @@ impl Slips<'_> {
                     self.scratch = Some(id);
                 }
             }
+            Step::MissedDeletion => self.delete_past_the_leader().await?,
+            Step::ProtectAndTrim => {
+                let (kept, scope) = (self.kept, Scope::Topic(KEPT.to_owned()));
+                let leader = cluster.leader(kept);
+                persist("a protection", async || self.protect(scope.clone(), true).await).await?;
+                self.is_protected = Some(true);
+                let trim = move |broker: Arc<Broker>| async move {
+                    let mut results = broker.delete_records(vec![(kept, -1)], WAIT).await;
+                    results.remove(0).map_err(|error| error.code)
+                };
+                if async { cluster.at(leader?, trim).await }.await.is_ok() {
+                    return Err("a protected topic is trimmed".to_owned());
+                }
+            }
+            Step::ProtectAndPurge => {
+                if let Some(id) = self.deleted.last() {
+                    let scope = Scope::Prefix(SCRATCH[..3].to_owned());
+                    self.protect(scope.clone(), true).await?;
+                    let purge = PurgeTopic {
+                        topic_id: id.topic_id,
+                        former_name: SCRATCH.to_owned(),
+                        is_dry_run: false,
+                    };
+                    if cluster.order(purge.to_request()).await.is_ok() {
+                        return Err("a protected topic is purged".to_owned());
+                    }
+                    self.protect(scope, false).await?;
+                }
+            }
             Step::Break => {
                 let stop =
                     Fault { kind: FaultKind::Stop, nodes: vec![pick(&cluster.broker_ids())] };
@@ -234,6 +280,44 @@ impl Slips<'_> {
             Step::Heal => self.heal().await?,
         }
         Ok(())
+    }
+
+    /// Deletes and undeletes a topic whose only replica is cut off and goes on serving. One transaction ends in between, and
+    /// the next has the other outcome.
+    async fn delete_past_the_leader(&mut self) -> Result<(), String> {
+        let (cluster, scratch, commit) =
+            (self.cluster, self.need_scratch().await?, pick(&[true, false]));
+        let nodes = cluster
+            .image()
+            .and_then(|it| Some(it.partition(scratch)?.replicas.clone()))
+            .unwrap_or_default();
+        let [leader] = nodes[..] else { return Ok(()) };
+        self.clients.transact(SCRATCH, scratch).await?;
+        cluster.begin_fault(self.fault.insert(Fault { kind: FaultKind::Isolate, nodes })).await;
+        // An answer may be lost with the node.
+        let is_live = || cluster.image().map(|it| it.live_topic(scratch.topic_id).is_some());
+        persist("a deletion", async || {
+            let topics = vec![TopicSelector::Id(scratch.topic_id)];
+            let answer = cluster.order(ControllerRequest::DeleteTopics { topics }).await;
+            if is_live() == Some(false) { Ok(()) } else { Err(answer) }
+        })
+        .await?;
+        self.clients.end(commit).await?;
+        self.clients.transact(KEPT, self.kept).await?;
+        persist("an undelete", async || {
+            let answer = self.undelete(scratch, SCRATCH.to_owned()).await;
+            if is_live() == Some(true) { Ok(()) } else { Err(answer) }
+        })
+        .await?;
+        self.clients.transact_at(Some(leader), SCRATCH, scratch).await?;
+        self.clients.end(!commit).await?;
+        self.heal().await
+    }
+
+    async fn protect(&self, scope: Scope, is_protected: bool) -> Result<(), String> {
+        self.cluster
+            .order(ChangeProtection { scope, is_protected, dry_run: false }.to_request())
+            .await
     }
 
     async fn need_scratch(&mut self) -> Result<TopicIdPartition, String> {

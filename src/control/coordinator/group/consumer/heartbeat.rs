@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::member::parts;
-use super::subscription::{RegexScope, compile};
 use super::{
     Assignor, ConsumerGroup, ConsumerRecord, ConsumerSettings, Current, Decision, MemberState,
-    Partitions, Plan, Subscription, Timer,
+    Partitions, Plan, RegexScope, Subscription, Timer,
 };
 use crate::controller::Refusal;
 use crate::coordinator::{Context, by_topic};
@@ -37,6 +36,7 @@ pub fn check_heartbeat(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
     settings: &ConsumerSettings,
+    scope: RegexScope<'_>,
 ) -> Result<(), Refusal> {
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let is_empty = |text: &Option<Text>| text.as_deref() == Some("");
@@ -87,14 +87,8 @@ pub fn check_heartbeat(
             format!("ServerAssignor {assignor} is not supported. Supported assignors: {names}.");
         return Err(Refusal::new(ErrorCode::UnsupportedAssignor, message));
     }
-    if let Some(regex) = request.subscribed_topic_regex.as_deref().filter(|it| !it.is_empty()) {
-        if regex.len() > ID_LENGTH_MAX {
-            let message = "A regular expression is longer than 32767 bytes.";
-            return Err(Refusal::new(ErrorCode::InvalidRegularExpression, message));
-        }
-        compile(regex)?;
-    }
-    Ok(())
+    let regex = request.subscribed_topic_regex.as_deref().filter(|it| !it.is_empty());
+    regex.map_or(Ok(()), |it| scope.matches(it).check())
 }
 
 impl ConsumerGroup {

@@ -33,6 +33,7 @@ mod offsets;
 mod record;
 #[cfg(test)]
 mod simulation_test;
+mod patterns;
 mod subscription;
 #[cfg(test)]
 mod table_test;
@@ -44,7 +45,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 pub(super) use classic::{CONSUMER_PROTOCOL, Told, read_subscription};
-pub use subscription::RegexScope;
+pub use patterns::{Matches, RegexScope};
 
 pub use assignor::{Assignment, Assignor, Subscriber, Subscribers};
 pub use groups::ConsumerGroups;

@@ -3,38 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex::Regex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    Assignor, ConsumerGroup, ConsumerRecord, ConsumerSettings, GroupEpoch, Plan, ResolvedRegex,
+    Assignor, ConsumerGroup, ConsumerRecord, ConsumerSettings, GroupEpoch, Plan, RegexScope, ResolvedRegex,
     Subscriber, Subscribers, Subscription,
 };
-use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
-use crate::protocol::ErrorCode;
 use crate::types::TopicId;
 use crate::types::gather::Gather;
-
-/// Most bytes of a compiled regular expression.
-const REGEX_SIZE_MAX: usize = 1 << 20;
-
-/// The regular expressions that a member's request resolves.
-#[derive(Clone, Copy)]
-pub enum RegexScope<'a> {
-    /// Those of all members, over all topics.
-    All,
-    /// Only the member's own, over the topics that its principal may describe.
-    Own(&'a dyn Fn(&str) -> bool),
-}
-
-/// A regular expression in RE2's syntax, made to match whole names.
-pub(super) fn compile(pattern: &str) -> Result<Regex, Refusal> {
-    crate::types::pattern::whole_match(pattern, REGEX_SIZE_MAX).map_err(|error| {
-        let message = format!("invalid regular expression {pattern:?}: {error}");
-        Refusal::new(ErrorCode::InvalidRegularExpression, message)
-    })
-}
 
 impl ConsumerGroup {
     /// The assignor that most members ask for.
@@ -49,6 +26,14 @@ impl ConsumerGroup {
 
     pub(super) fn regex_of(&self, member: &str) -> Option<&Arc<str>> {
         self.members.get(member)?.regex.as_ref()
+    }
+
+    /// The regular expressions that a request of `member` resolves.
+    pub(crate) fn patterns(&self, member: &str, scope: RegexScope<'_>) -> Vec<Arc<str>> {
+        match scope.is_visible {
+            None => self.regexes_named.keys().cloned().collect(),
+            Some(_) => Vec::from_iter(self.regex_of(member).cloned()),
+        }
     }
 
     /// Names of topics that exist and that a member subscribes to.
@@ -89,22 +74,9 @@ impl Plan<'_> {
     pub(super) fn resolve_regexes(&mut self, member: &str, scope: RegexScope<'_>) {
         self.forget_regexes();
         let image = self.context.image;
-        let (patterns, is_visible): (Vec<_>, &dyn Fn(&str) -> bool) = match scope {
-            RegexScope::All => (self.group.regexes_named.keys().cloned().collect(), &|_| true),
-            RegexScope::Own(filter) => {
-                (Vec::from_iter(self.group.regex_of(member).cloned()), filter)
-            }
-        };
-        for pattern in patterns {
-            // Members are let in only with valid ones; of what an earlier release let in, nothing matches.
-            let matches =
-                |name: &&Arc<str>, regex: &Regex| regex.is_match(name) && is_visible(name);
-            let topics: Vec<Arc<str>> = match compile(&pattern) {
-                Ok(regex) => {
-                    image.topic_ids.keys().filter(|it| matches(it, &regex)).cloned().collect()
-                }
-                Err(_) => Vec::new(),
-            };
+        for pattern in self.group.patterns(member, scope) {
+            let matched = scope.matches(&pattern).among(&image.topic_ids).into_iter();
+            let topics = Vec::from_iter(matched.filter(|name| scope.is_visible.is_none_or(|it| it(name))));
             let known = self.group.regexes.get(&pattern);
             if known.is_some_and(|known| known.topics == topics) {
                 continue;
@@ -162,32 +134,5 @@ impl Plan<'_> {
             }
         }
         self.write(ConsumerRecord::TargetEpoch(Some((epoch, self.context.wall_ms))));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_regular_expression_matches_whole_names() {
-        for (pattern, name, matches) in [
-            ("orders", "orders", true),
-            ("orders", "orders-1", false),
-            ("a|ab", "ab", true),
-            (r"(?i)ORD.*", "orders", true),
-            (r"\Qa.b\E.*", "a.bc", true),
-            (r"\Qa.b\E.*", "axbc", false),
-            (r"\Qa.", "a.", true),
-            (".*", "", true),
-            ("", "", true),
-            ("", "a", false),
-        ] {
-            assert_eq!(compile(pattern).unwrap().is_match(name), matches, "{pattern} {name}");
-        }
-        for invalid in ["(", "a)|(b", "[", "a{1001,1000}", r"(a{1000}){1000}"] {
-            let refusal = compile(invalid).unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::InvalidRegularExpression, "{invalid}");
-        }
     }
 }

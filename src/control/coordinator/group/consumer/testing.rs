@@ -141,12 +141,12 @@ impl Bench {
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
-        check_heartbeat(request, 1, &self.settings)?;
+        check_heartbeat(request, 1, &self.settings, super::RegexScope::default())?;
         let image_changed = self.seen != self.image.batch_index;
         let client = Client { id: "client", host: "/host" };
         let fresh_id = || "fresh".into();
         let reply = self.decide(|group, context, settings| {
-            let refresh = (image_changed, super::RegexScope::All);
+            let refresh = (image_changed, super::RegexScope::default());
             group.heartbeat(request, client, refresh, fresh_id, context, (settings, 0))
         })?;
         self.seen = self.image.batch_index;

@@ -3,6 +3,7 @@
 use super::super::message::message;
 use super::super::text::Text;
 use super::TopicPartitions;
+use crate::types::Uuid;
 
 message! {
     pub struct TransactionLogKey {
@@ -23,5 +24,12 @@ message! {
         /// Our own: Kafka forgets it when a coordinator moves, and then fences a producer whose InitProducerId was not
         /// answered. Its readers skip tags that they do not know.
         [1..] last_producer_epoch: i16 = -1 => tag 10000,
+        /// Our own, too: the topics that the names in `transaction_partitions` have stood for.
+        [1..] topic_ids: Vec<TransactionTopicId> => tag 10001,
+    }
+
+    pub struct TransactionTopicId {
+        [1..] topic: Text,
+        [1..] topic_id: Uuid = Uuid::ZERO,
     }
 }
