@@ -117,3 +117,37 @@ async fn apply_eases_a_limit_of_a_level_8_cluster_and_uses_the_room() -> Result<
     upgrade.finish().await;
     Ok(())
 }
+
+/// The transaction knows its topic only by a name that has passed on, and only the brokers know of the wait.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_level_8_deletion_and_a_shorter_retention_are_taken_back_after_the_upgrade()
+-> Result<(), Error> {
+    let mut upgrade = Upgrade::start(Level8).await?;
+    let (bootstrap, client) = (&upgrade.bootstrap.clone(), upgrade.cluster.client().await);
+    Level8.run(bootstrap, "topic create lowered --partitions 1 -c segment.ms=1");
+    let producer = client.producer(ProducerConfig::default());
+    for value in ["a", "b"] {
+        producer.send(Record::to("lowered").value(value)).await?.await?;
+    }
+    Level8.run(bootstrap, "topic create reused --partitions 1");
+    let mut open = client.transactional("late", seed::TRANSACTION_TIMEOUT).await?;
+    open.send("reused", 0, &[(None, Some(b"first"))]).await?;
+    Level8.run(bootstrap, "topic delete reused");
+    Level8.run(bootstrap, "topic create reused --partitions 1");
+    Level8.run(bootstrap, "topic config lowered --set retention.ms=1");
+    for id in 1..=3 {
+        upgrade.replace(id, New).await;
+    }
+    upgrade.finalize();
+    // A restart makes each replica forget what only it knew.
+    for id in 1..=3 {
+        upgrade.replace(id, New).await;
+    }
+    open.commit().await?;
+    New.run(bootstrap, "topic undelete reused --as returned");
+    seed::wait_for_committed(&client, "returned", &["first"]).await;
+    New.run(bootstrap, "topic config lowered --unset retention.ms");
+    seed::wait_for_committed(&client, "lowered", &["a", "b"]).await;
+    upgrade.finish().await;
+    Ok(())
+}
