@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: bench-counts bench-registry bench-dev bench-undelete bench-forward bench-usage start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: bench-counts bench-registry bench-dev bench-undelete bench-deleted bench-forward bench-usage start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-streams bench-link bench-fail-back bench-tier bench-faults bench-kills bench-devices bench-restart churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -135,6 +135,11 @@ bench-registry:
 bench-undelete:
 	$(if $(BIN),,cargo build --release --locked)
 	python3 benches/undelete.py '$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' $(BASE)
+
+# The time, CPU and memory that thousands of deleted topics cost a node. ARGS=memory runs one part. Needs Python. BIN skips the build.
+bench-deleted:
+	$(if $(BIN),,cargo build --release --locked)
+	$(HOSTS) benches/hosts/deleted.py $(ARGS)
 
 # An admin request that a broker forwards to the controller. Needs Python. BIN skips the build, and BASE names another binary.
 bench-forward:
