@@ -474,8 +474,9 @@ impl LogDirs {
         let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
         let short = online.filter_map(|dir| {
             let lack = (*dir.lack.lock()).filter(|_| dir.blocked_ms.load(Ordering::Relaxed) == 0)?;
-            let is_removing = dir.chores.work.lock().next_removal().is_some() || dir.is_removing.load(Ordering::SeqCst);
+            // In the order in which a deleted log passes through them.
             let logs = Vec::from_iter(dir.logs.lock().values().cloned());
+            let is_removing = dir.chores.work.lock().next_removal().is_some() || dir.is_removing.load(Ordering::SeqCst);
             let is_full = dir.is_out_of_space.load(Ordering::Relaxed);
             Some(ShortDir { path: dir.path.clone(), lack, is_full, is_removing, logs })
         });

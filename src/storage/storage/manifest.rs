@@ -38,7 +38,7 @@ pub(super) struct Manifest {
     pub(super) directory_id: DirectoryId,
     /// A random id shared by the successive manifests of a log directory. The `generation` counters of two manifests
     /// are comparable only if this id is the same.
-    series: Uuid,
+    pub(super) series: Uuid,
     pub(super) generation: u64,
     /// The broker epoch, if the manifest was written by a clean shutdown.
     pub(super) clean_shutdown: Option<BrokerEpoch>,
@@ -220,7 +220,7 @@ fn lower_digits(lock: &File, path: &Path, note: &str) -> Result<()> {
 pub(super) struct ManifestWriter {
     owner: Owner,
     directory_id: DirectoryId,
-    series: Uuid,
+    pub(super) series: Uuid,
     pub(super) generation: u64,
     /// True if `.lock` durably holds the current `series` id and `journal`. The number of a later manifest can then be
     /// written there without a sync, because an outdated number in `.lock` invalidates no manifest.

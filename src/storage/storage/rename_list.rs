@@ -17,7 +17,7 @@ use super::log_dir::partition_dir;
 use super::manifest::{LogEntry, Manifest};
 use super::{Result, ownership};
 use crate::codec::Envelope;
-use crate::types::TopicPartition;
+use crate::types::{TopicPartition, Uuid};
 
 pub(super) const RENAMES: &str = "kontiki-renames";
 const ENVELOPE: Envelope =
@@ -29,8 +29,8 @@ pub(super) struct Rename {
     pub(super) new: TopicPartition,
     /// What the manifest would say of the log now.
     pub(super) entry: LogEntry,
-    /// The generation of the manifest that this amends. A later one knows of the rename.
-    pub(super) generation: u64,
+    /// The series and the generation of the manifest that this amends. A later one knows of the rename.
+    pub(super) amends: (Uuid, u64),
 }
 
 /// The writer of the list of one log directory.
@@ -97,20 +97,27 @@ pub(super) fn apply(
         }
         latest.insert((rename.entry.topic_id, rename.old.partition), rename);
     }
-    let mut manifest = manifest.map(|it| (it.generation, &mut it.logs));
-    if let Some((written, logs)) = &mut manifest {
+    let written = manifest.as_ref().map(|it| (it.series, it.generation));
+    let is_newer = |it: &Rename| {
+        written
+            .is_some_and(|(series, generation)| it.amends.0 == series && it.amends.1 >= generation)
+    };
+    let mut logs = manifest.map(|it| &mut it.logs);
+    if let Some(logs) = &mut logs {
         logs.retain(|name, entry| {
-            latest.get(&(entry.topic_id, name.partition)).is_none_or(|it| it.generation < *written)
+            !latest.get(&(entry.topic_id, name.partition)).is_some_and(is_newer)
         });
     }
-    for Rename { old, new, entry, generation } in latest.into_values() {
-        let is_undone = ownership::find_topic_id(&partition_dir(dir, &old)) == Some(entry.topic_id);
+    for rename in latest.values() {
+        let Rename { old, new, entry, .. } = rename;
+        let is_undone = ownership::find_topic_id(&partition_dir(dir, old)) == Some(entry.topic_id);
         let name = if is_undone { old } else { new };
         for (offsets, checkpoint) in checkpoints.iter_mut().zip(Checkpoint::ALL) {
-            offsets.insert(name.clone(), checkpoint.of(&entry.offsets));
+            offsets
+                .extend(Some((name.clone(), checkpoint.of(&entry.offsets))).filter(|it| it.1 > 0));
         }
-        if let Some((_, logs)) = manifest.as_mut().filter(|(written, _)| generation >= *written) {
-            logs.insert(name, entry);
+        if let Some(logs) = logs.as_mut().filter(|_| is_newer(rename)) {
+            logs.insert(name.clone(), entry.clone());
         }
     }
     Ok(true)

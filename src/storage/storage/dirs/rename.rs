@@ -119,9 +119,12 @@ fn rename_in(dir: &LogDir, renames: Vec<Rename>, unsynced: &Unsynced, form: Form
         }
     }
     dir.chores.add(|chores| {
+        for (old, _) in results.iter().filter(|it| it.1.is_ok()) {
+            chores.retention.remove(old.name());
+        }
         chores.recovery_points |= has_files;
         chores.high_watermarks |= has_files;
-        chores.log_starts |= has_second_names;
+        chores.log_starts |= has_files && listed_in.is_none();
         chores.clean_ends |= has_files;
     });
     results
@@ -158,13 +161,15 @@ fn list(dir: &LogDir, renames: &[Rename], found: &[FoundLog]) -> Result<Option<u
         let logs = Vec::from_iter(dir.logs.lock().values().cloned());
         Evicted::write(dir, logs.iter().map(|log| &**log))?;
     }
-    let generation = manifest.as_ref().map_or(0, |it| it.generation);
+    let Some(amends) = manifest.as_ref().map(|it| (it.series, it.generation)) else {
+        return Ok(None);
+    };
     let stored = renames.iter().zip(found).filter(|((log, _), _)| log.is_in_checkpoints());
     let entries = Vec::from_iter(stored.map(|((log, new), found)| rename_list::Rename {
         old: log.name().clone(),
         new: new.clone(),
         entry: found.entry.clone(),
-        generation,
+        amends,
     }));
     let mut list = dir.renames.lock();
     Ok(list.append(&dir.path, &entries).then_some(list.removals))

@@ -6,14 +6,14 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::super::checkpoint::{OffsetMap, parse_offsets};
-use super::super::expectation::FoundLog;
+use super::super::expectation::{Checkpoint, FoundLog};
 use super::super::fs::read_lossy;
 use super::super::log::{EPOCHS, PARTITION_METADATA};
-use super::super::log_dir::{CLEAN_ENDS, CLEAN_SHUTDOWN, LOG_STARTS, RECOVERY_POINTS};
+use super::super::log_dir::CLEAN_SHUTDOWN;
 use super::super::producers::Producers;
 use super::super::segment::file_name;
 use super::super::transactions::Aborted;
-use super::super::{Error, Result};
+use super::super::{Error, Result, rename_list};
 use super::content::{Content, read};
 use super::files::{PartitionFiles, is_set_aside};
 use super::indexes::Indexes;
@@ -150,18 +150,19 @@ impl<'d> Pass<'d> {
     fn new(dir: &'d Path, files: PartitionFiles) -> Result<Self> {
         let parent = dir.parent().filter(|_| dir.file_name().is_some()).unwrap_or(Path::new("."));
         let name = dir.file_name().and_then(|name| name.to_str()).and_then(TopicPartition::parse);
-        let offset = |file: &str| -> Result<Option<Offset>> {
-            let content = read_lossy(&parent.join(file))?.unwrap_or_default();
-            let offsets: OffsetMap = parse_offsets(&content).unwrap_or_default();
-            Ok(name.as_ref().and_then(|name| offsets.get(name)).copied())
-        };
+        let mut checkpoints = <[OffsetMap; 4]>::default();
+        for (offsets, kind) in checkpoints.iter_mut().zip(Checkpoint::ALL) {
+            *offsets = parse_offsets(&read_lossy(&parent.join(kind.file_name()))?.unwrap_or_default()).unwrap_or_default();
+        }
+        rename_list::apply(parent, None, &mut checkpoints)?;
+        let offset = |kind: Checkpoint| name.as_ref().and_then(|name| checkpoints[kind as usize].get(name)).copied();
         let first = files.segments.first().copied().unwrap_or(0);
-        let start_offset = offset(LOG_STARTS)?.unwrap_or(0).max(first);
+        let start_offset = offset(Checkpoint::LogStarts).unwrap_or(0).max(first);
         let mut pass = Self {
             dir,
-            recovery_point: offset(RECOVERY_POINTS)?.unwrap_or(0),
+            recovery_point: offset(Checkpoint::RecoveryPoints).unwrap_or(0),
             is_clean: parent.join(CLEAN_SHUTDOWN).exists(),
-            is_sparse: offset(CLEAN_ENDS)?.is_some(),
+            is_sparse: offset(Checkpoint::CleanEnds).is_some(),
             allows_gaps: true,
             gaps: Vec::new(),
             epochs: Vec::new(),

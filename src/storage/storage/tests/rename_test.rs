@@ -217,6 +217,11 @@ fn without_the_manifest_a_successor_still_gets_no_offsets_of_a_renamed_log() {
     let after = temp();
     tape.restore(tape.len(), Crash::Killed, after.path());
     std::fs::remove_file(after.path().join("kontiki-manifest")).unwrap();
+    for (name, start) in [(hidden_name(OLD), 4), ("t".into(), 0)] {
+        let verified =
+            crate::storage::inspect::verify(&after.path().join(format!("{name}-0"))).unwrap();
+        assert_eq!(verified.start_offset, start, "{name}, to the tools");
+    }
     let (_dirs, logs) = open(after.path(), Durability::Fsync, true);
     let found = logs.iter().map(|it| (it.topic_id(), (it.start_offset(), it.end_offset())));
     assert_eq!(BTreeMap::from_iter(found), [(OLD, (4, 60)), (NEW, (0, 6))].into());
