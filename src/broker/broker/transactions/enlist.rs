@@ -87,6 +87,8 @@ impl Broker {
         batches: &[(TopicIdPartition, BytesMut)],
         protocol: TransactionProtocol,
     ) -> Option<impl Future<Output = Enlisting> + Send + 'static + use<>> {
+        // The topic may be deleted and its open transaction over, and only a new epoch would tell the next one from it.
+        let may_have_ended = protocol != TransactionProtocol::Implicit && !self.clock().has_current_metadata();
         let image = self.image();
         let mut refused = Vec::new();
         let unverified = batches.iter().enumerate().filter_map(|(index, (at, batch))| {
@@ -106,8 +108,6 @@ impl Broker {
             // The refusal stands. If this broker leads by the time of the append, an unverified batch would fail there
             // with INVALID_TXN_STATE, which is fatal to the producer.
             let guard = begun.map_err(|error| refused.push((index, error))).ok()?;
-            // The topic may be deleted and the open transaction over, and only a new epoch would tell the next one from it.
-            let may_have_ended = protocol != TransactionProtocol::Implicit && !self.clock().has_current_metadata();
             if guard.is_none() && (!may_have_ended || crate::types::probes::regressed!(TrustOpenTransactions)) {
                 return None;
             }

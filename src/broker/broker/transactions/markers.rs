@@ -8,7 +8,7 @@
 //! shard finds the transaction in its log and begins anew. A deleted topic that does not take its marker at once gets it
 //! later, from the metadata (`kept`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -83,6 +83,23 @@ struct Job {
     shard: i32,
     coordinator_epoch: LeaderEpoch,
     left: usize,
+    /// The partitions that have got an item.
+    known: BTreeSet<TopicIdPartition>,
+}
+
+impl Job {
+    /// Items for the partitions that have none yet. Newer metadata can give a bare name to a further topic.
+    fn new_items(&mut self, broker: &Broker) -> Vec<Item> {
+        let mut partitions = bridge_8::partitions(&self.ending, &broker.control.images().borrow());
+        partitions.extend(std::mem::take(&mut self.ending.partitions).into_iter().map(|it| (it, true)));
+        partitions.retain(|id, _| self.known.insert(*id));
+        self.left += partitions.len();
+        let (job, coordinator_epoch) = ((self.ending.id.clone(), self.ending.producer), self.coordinator_epoch);
+        let item = |(partition, is_awaited)| {
+            Item { job: job.clone(), coordinator_epoch, partition, is_awaited, deleted_since: None, has_failed: false }
+        };
+        partitions.into_iter().map(item).collect()
+    }
 }
 
 type JobId = (Arc<str>, Producer);
@@ -166,14 +183,9 @@ impl Sender {
             }
             _ => {}
         }
-        let mut partitions = bridge_8::partitions(&ending, &broker.control.images().borrow());
-        partitions.extend(ending.partitions.iter().map(|it| (*it, true)));
-        let left = partitions.len();
-        self.ready.extend(partitions.into_iter().map(|(partition, is_awaited)| {
-            Item { job: id.clone(), coordinator_epoch, partition, is_awaited, deleted_since: None, has_failed: false }
-        }));
-        let job = Job { ending, shard, coordinator_epoch, left };
-        if left == 0 {
+        let mut job = Job { ending, shard, coordinator_epoch, left: 0, known: BTreeSet::new() };
+        self.ready.extend(job.new_items(broker));
+        if job.left == 0 {
             complete(job, broker);
         } else {
             self.jobs.insert(id, job);
@@ -210,11 +222,16 @@ impl Sender {
     fn on_written(&mut self, item: &Item, broker: &Arc<Broker>) {
         let Some(job) = self.current(item) else { return };
         job.left -= 1;
-        if job.left == 0
+        if job.left > 0 {
+            return;
+        }
+        let more = job.new_items(broker);
+        if more.is_empty()
             && let Some(job) = self.jobs.remove(&item.job)
         {
             complete(job, broker);
         }
+        self.later.extend(more);
     }
 
     fn current(&mut self, item: &Item) -> Option<&mut Job> {
@@ -251,7 +268,7 @@ impl Sender {
             item.deleted_since = is_deleted.then(|| known.unwrap_or((Instant::now(), deleted_ms)));
             // Until its permit ends, a leader that has missed the deletion takes the next transaction of this epoch for
             // more of this one.
-            let may_keep = item.deleted_since.is_some_and(|(since, _)| is_epoch_bumped || since.elapsed() > PERMIT_MAX);
+            let may_keep = item.deleted_since.is_some_and(|(since, _)| is_epoch_bumped || Instant::now() > since + PERMIT_MAX);
             let outcome = KeptOutcome { producer_epoch, commit, coordinator_epoch, is_epoch_bumped, deleted_ms, given_up };
             match leader {
                 _ if may_keep && (item.has_failed || !is_open()) => {
