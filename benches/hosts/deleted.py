@@ -38,7 +38,9 @@ class Node(Nodes):
         return run(BINARY, *words, "--bootstrap", self.bootstrap())
 
     def http(self, method: str, path: str) -> bytes:
-        call = urllib.request.Request(f"{self.url(1)}/v1/{path}", method=method)
+        body = b"{}" if method == "POST" else None
+        headers = {"Content-Type": "application/json"}
+        call = urllib.request.Request(f"{self.url(1)}/v1/{path}", body, headers, method=method)
         with urllib.request.urlopen(call) as answer:
             return bytes(answer.read())
 

@@ -204,10 +204,14 @@ impl ClusterService {
             return Err(refused(ErrorCode::InvalidRequest, message));
         }
         let (mut requests, mut results, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
-        let view = self.visible_metadata(context).await?;
+        let view = if request.replace {
+            self.visible_metadata(context).await?
+        } else {
+            Default::default()
+        };
         for topic in selected {
             let name = request.name.clone().unwrap_or_else(|| topic.name.clone());
-            let present = view.topics.get(&name).filter(|_| request.replace);
+            let present = view.topics.get(&name);
             replaced.extend(present.map(|it| TopicDetail {
                 summary: TopicSummary::from(&**it),
                 partitions: it.partitions.iter().cloned().map(PartitionView::from).collect(),

@@ -528,6 +528,7 @@ impl ControllerLoop {
             .map(|(answering, refusal)| (answering, Pending::Refused(refusal)))
             .collect();
         let deadline = time::now() + DECIDING_MAX;
+        let is_large = std::cell::LazyCell::new(|| planning::is_large(&image));
         while !turn.is_full()
             && let Some(mut waiting) = self.queue.pop_front()
         {
@@ -541,7 +542,7 @@ impl ControllerLoop {
                 answers.extend(waiting.answering.map(|it| (it, Pending::Refused(refusal))));
                 continue;
             }
-            if waiting.planned.is_none() && planning::takes_long(&image, &waiting.request) {
+            if waiting.planned.is_none() && planning::takes_long(&waiting.request, || *is_large) {
                 if turn.is_empty() {
                     let (members, request) = (self.members_to_register(), waiting.request.clone());
                     let writes = self.tools.recent_writes.get().cloned();

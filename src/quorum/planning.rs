@@ -21,7 +21,12 @@ use crate::types::{NodeId, tasks};
 /// over fewer partitions takes only milliseconds.
 const PARTITIONS_MIN: usize = 20_000;
 
-pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bool {
+/// Visits every topic, so a turn asks only once.
+pub(super) fn is_large(image: &MetadataImage) -> bool {
+    image.topics.values().map(|topic| topic.partitions.len()).sum::<usize>() >= PARTITIONS_MIN
+}
+
+pub(super) fn takes_long(request: &DecisionRequest, is_large: impl FnOnce() -> bool) -> bool {
     use ControllerRequest as R;
     let is_sweep = match request {
         // Planning looks at each partition many times.
@@ -45,9 +50,7 @@ pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bo
         DecisionRequest::ElectPreferred { .. } => false,
         _ => true,
     };
-    is_sweep
-        && image.topics.values().map(|topic| topic.partitions.len()).sum::<usize>()
-            >= PARTITIONS_MIN
+    is_sweep && is_large()
 }
 
 pub(super) fn begin(

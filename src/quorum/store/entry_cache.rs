@@ -6,10 +6,13 @@
 
 use std::collections::VecDeque;
 
+use openraft::EntryPayload;
+
+use crate::metadata::MetadataRecord;
 use crate::raft::Entry;
 
-/// The limit on the total encoded size of the cached entries. The newest entry stays whatever its size.
-const SIZE_MAX: usize = 2 << 20;
+/// The limit on the memory of the cached entries. The newest entry stays whatever its size.
+const SIZE_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct EntryCache {
@@ -25,6 +28,14 @@ struct Cached {
     size: usize,
 }
 
+impl Cached {
+    /// A decoded record takes a fixed size, which is many times that of a short encoded one, and holds its texts beside.
+    fn memory(&self) -> usize {
+        let EntryPayload::Normal(proposal) = &self.entry.payload else { return self.size };
+        self.size + proposal.0.records.capacity() * size_of::<MetadataRecord>()
+    }
+}
+
 impl EntryCache {
     /// Returns the cached entry at `index` and its encoded size, if its first stored chunk equals `first_chunk`.
     pub(crate) fn get(&self, index: u64, first_chunk: &[u8]) -> Option<(Entry, usize)> {
@@ -33,13 +44,14 @@ impl EntryCache {
     }
 
     pub(crate) fn insert(&mut self, first_chunk: &[u8], entry: Entry, size: usize) {
-        self.size += size;
+        let new = Cached { first_chunk: first_chunk.to_vec(), entry, size };
+        self.size += new.memory();
         while self.size > SIZE_MAX
             && let Some(oldest) = self.entries.pop_front()
         {
-            self.size -= oldest.size;
+            self.size -= oldest.memory();
         }
-        self.entries.push_back(Cached { first_chunk: first_chunk.to_vec(), entry, size });
+        self.entries.push_back(new);
     }
 
     /// Empties the cache if it exceeds the size limit, which happens only when it holds a single oversized entry.
@@ -54,7 +66,6 @@ impl EntryCache {
 mod tests {
     use std::sync::Arc;
 
-    use openraft::EntryPayload;
     use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 
     use super::*;

@@ -176,10 +176,10 @@ impl State {
 
 impl Entry {
     /// Frees the counters of the topics that were last used before `since_ms`.
-    pub(super) fn forget_topics(&self, since_ms: i64) {
+    pub(super) fn forget_topics(&self, since_ms: i64, exists: impl Fn(TopicId) -> bool) {
         let topics = &mut self.state.lock().topics;
         let before = topics.len();
-        topics.retain(|it| it.last_ms.iter().any(|at| *at >= Some(since_ms)));
+        topics.retain(|it| exists(it.id) && it.last_ms.iter().any(|at| *at >= Some(since_ms)));
         for budget in &self.budgets {
             budget.used.fetch_sub(before - topics.len(), Ordering::Relaxed);
         }
@@ -224,6 +224,6 @@ impl Entry {
 
 impl Drop for Entry {
     fn drop(&mut self) {
-        self.forget_topics(i64::MAX);
+        self.forget_topics(i64::MAX, |_| false);
     }
 }

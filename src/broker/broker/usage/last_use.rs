@@ -93,7 +93,10 @@ pub(in crate::broker) async fn keep_reported(broker: Weak<Broker>) {
     while let Some(interval) = broker.upgrade().map(|it| it.config.usage_interval) {
         sleep(interval).await;
         let Some(broker) = broker.upgrade() else { return };
-        broker.clients.expire(time::steady_ms());
+        // The topic can be newer than any image that was taken before.
+        broker.clients.expire(time::steady_ms(), |id| {
+            broker.control.images().borrow().topic_by_id(id).is_some()
+        });
         let image = broker.image();
         let mut due = broker.due_uses(&image, STORED_PRECISION_MS);
         if image.brokers.keys().find(|id| image.is_active(**id)) == Some(&broker.node_id()) {

@@ -220,13 +220,13 @@ impl ClientTable {
         }
     }
 
-    /// Forgets the clients that have been gone for a day, and the topics that a client has not used for that long.
-    pub(super) fn expire(&self, now_ms: i64) {
+    /// Forgets the clients that have been gone for a day, and the topics that are gone or that a client has not used for that long.
+    pub(super) fn expire(&self, now_ms: i64, exists: impl Fn(crate::types::TopicId) -> bool) {
         let (mut inner, since_ms) = (self.inner.lock(), now_ms - IDLE_MAX_MS);
         for key in Vec::from_iter(Self::gone(&inner, since_ms).map(|it| it.1.clone())) {
             Self::remove(&mut inner, &key);
         }
-        inner.entries.values().for_each(|it| it.forget_topics(since_ms));
+        inner.entries.values().for_each(|it| it.forget_topics(since_ms, &exists));
     }
 
     /// Reports the clients whose keys follow `after`.

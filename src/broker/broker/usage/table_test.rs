@@ -83,7 +83,7 @@ fn a_new_client_takes_the_place_of_gone_ones_but_not_of_connected_ones() {
     drop(table.open_at(&caller("User:a", "new"), time::steady_ms() + 100_000));
     assert_eq!(ids(), ["(other)", "steady", "free"]);
     assert_eq!(bytes_in(&all(&table)), 7);
-    table.expire(time::steady_ms() + 25 * 3_600_000);
+    table.expire(time::steady_ms() + 25 * 3_600_000, |_| true);
     assert_eq!(ids(), ["steady"]);
     assert_eq!(
         table.largest_user(Excess::Connections).unwrap(),
