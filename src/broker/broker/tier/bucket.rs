@@ -77,6 +77,15 @@ pub(super) fn corrupt(name: &str) -> impl FnOnce(Corrupt) -> Error {
     move |reason| Error::Corrupt { name: name.to_owned(), reason: reason.to_string() }
 }
 
+/// The objects among the `entries` of a partition's `folder`, or of its subfolder `inner`, which ends with a slash.
+pub(super) fn objects_among(entries: Vec<Entry>, folder: Folder, inner: &str) -> Vec<Listed> {
+    let identify = |Entry { name, size, .. }| {
+        let (id, is_whole) = folder.identify(&format!("{inner}{name}"))?;
+        Some(Listed { id, name: format!("{folder}/{inner}{name}"), size, is_whole })
+    };
+    entries.into_iter().filter_map(identify).collect()
+}
+
 impl Bucket {
     pub fn open(location: &Location) -> std::result::Result<Self, String> {
         Ok(Self {
@@ -162,11 +171,7 @@ impl Bucket {
     ) -> Result<Vec<Listed>> {
         let inner = only.map(|it| format!("{it}/")).unwrap_or_default();
         let listed = self.list(format!("{folder}/{inner}").trim_end_matches('/')).await?;
-        let identify = |Entry { name, size, .. }| {
-            let (id, is_whole) = folder.identify(&format!("{inner}{name}"))?;
-            Some(Listed { id, name: format!("{folder}/{inner}{name}"), size, is_whole })
-        };
-        Ok(listed.into_iter().filter_map(identify).collect())
+        Ok(objects_among(listed, folder, &inner))
     }
 
     /// Downloads an object and decodes it with `open`. Reports it as corrupt only if repeated reads give the same

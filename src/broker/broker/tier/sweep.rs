@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::bucket::objects_among;
 use super::lead::Lead;
 use super::{Error, Result};
 use crate::metadata::tier::{Kind, ObjectId, Tier};
@@ -70,7 +71,8 @@ impl Lead {
         let tiering = self.tiering.clone();
         let (_turn, bucket) = (tiering.listings.acquire().await, tiering.bucket()?);
         tiering.confirm_bucket().await?;
-        let listed = bucket.list_objects(self.folder, None).await?;
+        let listed =
+            objects_among(tiering.list_marked(&self.folder.to_string()).await?, self.folder, "");
         self.check_not_behind(&listed).await?;
         let mut parts = Vec::new();
         if let Some(root) = &row.root {
